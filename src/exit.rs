@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use labrys_checker::verdict::{UnknownKind, Validity};
+use labrys_checker::verdict::Validity;
 use labrys_config::error::{ErrorKind, chain};
 use labrys_reports::summary::Colour;
 
@@ -39,15 +39,6 @@ impl Failure {
     /// The machine, the file system or the system under test failed.
     pub fn environment(error: impl Into<anyhow::Error>) -> Failure {
         Failure { code: ENVIRONMENT, error: error.into() }
-    }
-
-    /// A signal interrupted the command, but no run's verdict reflects the interruption. The exit
-    /// code is that of an unknown verdict.
-    pub fn interrupted() -> Failure {
-        let received = labrys_config::interrupt::received();
-        let error =
-            received.map_or_else(|| anyhow::anyhow!("interrupted by a signal"), anyhow::Error::new);
-        Failure { code: of(Validity::Unknown(UnknownKind::Interrupted)), error }
     }
 
     /// Takes the exit code from the kind of `error`.

@@ -86,7 +86,7 @@ fn main() -> ExitCode {
     } else {
         parser
     };
-    let parsed = parser.try_get_matches_from(std::env::args_os()).and_then(|matches| {
+    let parsed = parser.try_get_matches().and_then(|matches| {
         if has_json(&matches) {
             output::keep_for_json();
         }

@@ -70,7 +70,7 @@ impl Pipeline<'_> {
     /// See [`after_writing`].
     fn finish(mut self, outcome: Outcome) -> Outcome {
         let outcome = match outcome {
-            Ok(0) if labrys_config::interrupt::received().is_some() => Err(Failure::interrupted()),
+            Ok(0) => labrys_config::interrupt::check().map(|()| 0).map_err(Failure::of),
             outcome => outcome,
         };
         if let Err(failure) = &outcome {
@@ -115,8 +115,7 @@ impl Pipeline<'_> {
 impl Pipeline<'_> {
     /// Returns a tester that knows the files of the results.
     pub fn tester(&self) -> anyhow::Result<labrys_campaign::Tester> {
-        let mut tester =
-            labrys_campaign::Tester::new(std::env::current_exe()?, crate::commands::progress::log);
+        let mut tester = crate::commands::tester()?;
         for (_, file) in self.files.named().filter(|(_, file)| !file.is_dir()) {
             // The directories that will be created for it are results too.
             let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();

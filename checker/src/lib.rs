@@ -45,9 +45,8 @@ pub use types::{access, class, initial, model, observer, spec, verdict, violatio
 pub use builtin::catalog::ModelId;
 pub use builtin::transactions::Isolation;
 pub use check::{
-    COMPLETE_INPUT, CheckConfig, Property, Question, check, checker_names, consistency_names,
-    fields_of, inside_of, is_path, is_run, keys_in_argument, listed, model_names,
-    models_with_field, rewrite,
+    COMPLETE_INPUT, CheckConfig, Property, Question, check, consistency_names, fields_of, is_path,
+    is_run, keys_in_argument, listed, model_names, models_with_field, rewrite,
 };
 pub use labrys_search::budget::Budget;
 pub use linearizable::Linearizable;

@@ -1,7 +1,6 @@
 //! [`Clock`]: the source of event timestamps. This is the only module of the crate that reads the
 //! real clock.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 /// A monotonic clock that starts at zero with the run.
@@ -35,36 +34,5 @@ impl Clock for MonotonicClock {
     fn now_ns(&self) -> u64 {
         // Saturates after 584 years.
         u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX)
-    }
-}
-
-/// A manually advanced clock, for tests and simulations.
-#[derive(Debug, Default)]
-pub struct ManualClock {
-    now_ns: AtomicU64,
-}
-
-impl ManualClock {
-    /// Returns a clock that reads `now_ns`.
-    #[must_use]
-    pub fn at(now_ns: u64) -> ManualClock {
-        ManualClock { now_ns: AtomicU64::new(now_ns) }
-    }
-
-    /// Sets the time. It may go backwards: a [`Recorder`](crate::Recorder) keeps timestamps
-    /// monotonic.
-    pub fn set(&self, now_ns: u64) {
-        self.now_ns.store(now_ns, Ordering::SeqCst);
-    }
-
-    /// Advances the time by `by_ns`.
-    pub fn advance(&self, by_ns: u64) {
-        self.now_ns.fetch_add(by_ns, Ordering::SeqCst);
-    }
-}
-
-impl Clock for ManualClock {
-    fn now_ns(&self) -> u64 {
-        self.now_ns.load(Ordering::SeqCst)
     }
 }

@@ -251,13 +251,13 @@ pub(crate) fn apply_outcome(event: &mut Event, options: &ReadOptions) {
     let needs_standard_code = outcome.is_observation() && error.as_text() != Some(outcome.name());
     if is_empty_read || needs_standard_code {
         set_outcome(event, outcome, options);
-    } else if !outcome.is_observation() && error.as_text().and_then(Outcome::named).is_some() {
-        // The user says that this error reveals nothing about the state.
-        event.kind = outcome.kind();
-        event.details = Details::new(None, event.extra().to_vec());
-    } else {
-        event.kind = outcome.kind();
+        return;
     }
+    if !outcome.is_observation() && error.as_text().and_then(Outcome::named).is_some() {
+        // The user says that this error reveals nothing about the state.
+        event.details = Details::new(None, event.extra().to_vec());
+    }
+    event.kind = outcome.kind();
 }
 
 fn set_outcome(completion: &mut Event, outcome: Outcome, options: &ReadOptions) {

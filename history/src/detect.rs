@@ -33,10 +33,8 @@ pub(crate) fn detect(text: &[u8], file: &Path) -> Result<Format, String> {
             .or(has_extension("csv").then_some(Format::Csv))
             .ok_or_else(|| {
                 let start = String::from_utf8_lossy(&text[..text.len().min(20)]);
-                format!(
-                    "expected a history, with lines such as `{}`, found {start:?}",
-                    Format::Json.example()
-                )
+                let example = r#"{"process":0,"type":"invoke","f":"write","value":1}"#;
+                format!("expected a history, with lines such as `{example}`, found {start:?}")
             }),
     }
 }

@@ -22,14 +22,15 @@ pub(crate) fn unsigned(value: &Value) -> Option<u64> {
 /// Returns the process with this number or name.
 pub(crate) fn process(value: &Value, names: &Names) -> Option<Process> {
     match value.as_text() {
-        Some(name) => Some(Process::called(name, |name| names.intern(name))),
+        Some(name) => Some(Process::called(name, names)),
         None => unsigned(value).map(Process::Client),
     }
 }
 
 /// The process of an event. It is a client unless it is named [`Process::NEMESIS`] or
 /// [`Process::OBSERVER`].
-#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
+#[serde(untagged)]
 pub enum Process {
     /// A numbered client, as in Jepsen and Labrys.
     Client(u64),
@@ -58,11 +59,11 @@ impl Process {
 
     /// Parses a process name. A name that is a decimal number denotes the client with that number,
     /// so `0` and `"0"` are the same client.
-    pub(crate) fn called(name: &str, intern: impl FnOnce(&str) -> Text) -> Process {
+    pub(crate) fn called(name: &str, names: &Names) -> Process {
         let is_canonical = name == "0" || !name.starts_with(['0', '+']);
         match name.parse() {
             Ok(number) if is_canonical => Process::Client(number),
-            _ => Process::Named(intern(name)),
+            _ => Process::Named(names.intern(name)),
         }
     }
 

@@ -248,6 +248,41 @@ impl<'h> Operation<'h> {
         self.completion.map(|completion| self.order_position(completion))
     }
 
+    /// Returns whether the operation took effect.
+    #[must_use]
+    #[inline]
+    pub fn is_ok(&self) -> bool {
+        self.completion().kind() == EventKind::Ok
+    }
+
+    /// Returns whether the operation certainly did not take effect.
+    #[must_use]
+    #[inline]
+    pub fn has_failed(&self) -> bool {
+        self.completion().kind() == EventKind::Fail
+    }
+
+    /// Returns whether the outcome is unknown.
+    #[must_use]
+    #[inline]
+    pub fn is_unknown(&self) -> bool {
+        self.completion().kind() == EventKind::Info
+    }
+
+    /// Returns the result, if the operation took effect.
+    #[must_use]
+    #[inline]
+    pub fn result(&self) -> Option<&'h Value> {
+        if let Completion::Ok { value, .. } = self.completion() { Some(value) } else { None }
+    }
+
+    /// Returns the error, if the operation has one and did not succeed.
+    #[must_use]
+    #[inline]
+    pub fn error(&self) -> Option<&'h Value> {
+        if self.is_ok() { None } else { self.completion?.error() }
+    }
+
     fn order_position(&self, event: &Event) -> u64 {
         match self.order_by {
             OrderBy::Record => event.index,

@@ -10,13 +10,14 @@ use rustc_hash::FxHashMap;
 
 use crate::diagnostic::visible;
 use crate::functions::{is_transaction, only_returns};
+use crate::history::is_invocation;
 use crate::{Event, EventKind, Format, History, Process, Value, is_read};
 
 /// The assumption of a history whose keys were taken out of its values.
 pub(crate) const ASSUMPTION: &str = "each value is [key value], and the keys are independent";
 
 fn invocations(events: &[Event]) -> impl Iterator<Item = &Event> {
-    events.iter().filter(|event| event.kind == EventKind::Invoke && event.process.is_client())
+    events.iter().filter(|event| is_invocation(event))
 }
 
 /// Returns the two parts of the value `[key value]`, or `[key expected new]` for a `cas`.

@@ -54,7 +54,7 @@ pub use answers::{
 };
 /// An immutable, reference-counted string, the size of a pointer.
 pub use arcstr::ArcStr as Text;
-pub use clock::{Clock, ManualClock, MonotonicClock};
+pub use clock::{Clock, MonotonicClock};
 pub use completions::FOUND;
 pub use edn::with_keywords;
 pub use event::{Details, Draft, Event, EventKind, Process};
@@ -67,9 +67,7 @@ pub use json::with_exact_numbers;
 pub use notation::{Notation, NotationGuard};
 pub use options::{Outcome, ReadOptions, TRANSACTION_ORDER, argument, code};
 pub use order::OrderBy;
-pub use read::{
-    File, Input, ReadReport, read_bytes, read_history, read_joined, read_start, read_value,
-};
+pub use read::{File, Input, ReadReport, read_bytes, read_history, read_start, read_value};
 pub use read_error::{Location, ReadError, Warning};
 pub use record::{field_names, is_field_name};
 pub use recorder::{RecordError, Recorder, Sink};

@@ -11,10 +11,6 @@ use crate::history::is_invocation;
 use crate::order::RawEvents;
 use crate::{Details, Event, EventKind, Process, ReadOptions, Text, is_read};
 
-fn clients(events: &mut [Event]) -> impl Iterator<Item = &mut Event> {
-    events.iter_mut().filter(|event| event.process.is_client())
-}
-
 /// Renames clients that happen to be called `observer` or `nemesis`. They are recognized by their
 /// operations on data, which the real observer and nemesis never perform.
 pub(crate) fn rename_reserved_clients(events: &mut [Event], options: &ReadOptions) {
@@ -139,7 +135,7 @@ pub(crate) fn rename_accessors(events: &mut [Event]) {
     }
     let read = Text::from("read");
     let write = Text::from("write");
-    for event in clients(events) {
+    for event in events.iter_mut().filter(|event| event.process.is_client()) {
         match &*event.f {
             "get" => event.f = read.clone(),
             "put" => event.f = write.clone(),

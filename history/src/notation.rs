@@ -69,12 +69,14 @@ impl Notation {
             Notation::Json => ", ",
         }
     }
+}
 
-    /// Writes `value` on one line.
-    pub(crate) fn write(self, out: &mut fmt::Formatter<'_>, value: &Value) -> fmt::Result {
-        match self {
-            Notation::Edn => crate::edn::write_value(out, value),
-            Notation::Json => write_json(out, value),
+/// Formats the value on one line, in the current [`Notation`]: EDN by default.
+impl fmt::Display for Value {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match Notation::current() {
+            Notation::Edn => crate::edn::write_value(out, self),
+            Notation::Json => write_json(out, self),
         }
     }
 }

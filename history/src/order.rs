@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use crate::diagnostic::Diagnostic;
 use crate::event::{MISSING, unsigned};
 use crate::foreign::Recorded;
-use crate::times::{Scale, Time};
+use crate::times::{Time, guess_unit_ns};
 use crate::{Event, EventKind, History, Process, Refusal, Remedy, Source, Value};
 
 /// The source of the order between operations of different clients.
@@ -161,15 +161,15 @@ impl RawEvents {
 
     /// Converts the [times](RawEvents::times) to nanoseconds.
     pub(crate) fn scale_times(&mut self, fractions: &[(usize, Time)]) {
-        let scale = Scale::of(self.times(fractions));
-        if fractions.is_empty() && scale.ns(Time::Whole(1)) == 1 {
+        let unit_ns = guess_unit_ns(self.times(fractions));
+        if fractions.is_empty() && unit_ns == 1 {
             return;
         }
         for event in self.events.iter_mut().filter(|event| event.time_ns != MISSING) {
-            event.time_ns = scale.ns(Time::Whole(event.time_ns));
+            event.time_ns = Time::Whole(event.time_ns).in_ns(unit_ns);
         }
         for (position, time) in fractions {
-            self.events[*position].time_ns = scale.ns(*time);
+            self.events[*position].time_ns = time.in_ns(unit_ns);
         }
     }
 
@@ -344,15 +344,14 @@ impl RawEvents {
         if is_sorted {
             return;
         }
-        let running = |pick: fn(u64, u64) -> u64| {
-            move |extreme: &mut u64, time: u64| {
-                *extreme = pick(*extreme, time);
-                Some(*extreme)
-            }
-        };
-        let raised: Vec<u64> = times().scan(0, running(u64::max)).collect();
-        let mut lowered: Vec<u64> = times().rev().scan(u64::MAX, running(u64::min)).collect();
-        lowered.reverse();
+        let mut raised: Vec<u64> = times().collect();
+        let mut lowered = raised.clone();
+        for at in 1..raised.len() {
+            raised[at] = raised[at].max(raised[at - 1]);
+        }
+        for at in (1..lowered.len()).rev() {
+            lowered[at - 1] = lowered[at - 1].min(lowered[at]);
+        }
         let changes = |new: &[u64]| times().zip(new).filter(|(old, new)| old != *new).count();
         let new = if changes(&raised) <= changes(&lowered) { raised } else { lowered };
         for (event, time_ns) in

@@ -24,7 +24,7 @@ use crate::order::{Origin, RawEvents};
 use crate::read_error::{Location, ReadError, Warning};
 use crate::record::{Content, Interpreter, Used, intervals};
 use crate::times::{self, Time};
-use crate::unpack::{UnpackError, decompress, unpack};
+use crate::unpack::{check_is_text, decode_utf_16, decompress};
 use crate::{
     Event, EventKind, Format, History, MAX_DEPTH, OrderBy, Process, ReadOptions, Refusal, Source,
     Text, Value, completions, drain, functions, keys, normalize,
@@ -71,16 +71,7 @@ pub fn read_history(
     path: impl AsRef<Path>,
     options: &ReadOptions,
 ) -> Result<ReadReport, ReadError> {
-    read_joined(&[File::at(path)], options)
-}
-
-/// Reads files of one format as the parts of one history, such as the logs of its clients or
-/// rotated logs.
-///
-/// # Errors
-/// See [`ReadError`].
-pub fn read_joined(files: &[File], options: &ReadOptions) -> Result<ReadReport, ReadError> {
-    Input::load(files, options)?.read(options)
+    Input::load(&[File::at(path)], options)?.read(options)
 }
 
 /// Reads a history from memory, which may be compressed. Messages call it `file`.
@@ -110,12 +101,14 @@ pub fn read_start(file: &File, limit_bytes: usize) -> Result<Vec<u8>, ReadError>
     let read = std::fs::File::open(&file.path)
         .and_then(|source| source.take(compressed_bytes).read_to_end(&mut bytes));
     read.map_err(|source| ReadError::Io { file: file.name.clone(), source })?;
-    decompress(bytes.into(), limit_bytes).map(Cow::into_owned).map_err(|message| {
-        ReadError::Malformed {
-            location: Location { file: file.name.clone(), line: 1, column: 1, offset: 0 },
-            message,
-        }
-    })
+    let content = decompress(bytes.into(), limit_bytes);
+    content.map(Cow::into_owned).map_err(|message| malformed_file(&file.name, message))
+}
+
+/// Returns the error for a file that cannot be decoded as a whole.
+fn malformed_file(file: &Path, message: String) -> ReadError {
+    let location = Location { file: file.to_owned(), line: 1, column: 1, offset: 0 };
+    ReadError::Malformed { location, message }
 }
 
 /// Parses one EDN value, as on a command line: `nil`, `0`, `{:x 0 :y 0}`.
@@ -140,7 +133,8 @@ pub struct Input<'a> {
 }
 
 impl<'a> Input<'a> {
-    /// Loads files, without parsing them.
+    /// Loads the parts of one history, such as the logs of its clients or rotated logs, without
+    /// parsing them.
     ///
     /// # Errors
     /// Fails if a file cannot be read or decompressed, or is too large.
@@ -173,12 +167,14 @@ impl<'a> Input<'a> {
     /// Returns the text of the file that has `offset`, without its leading comments.
     #[must_use]
     pub fn file_at(&self, offset: usize) -> &[u8] {
-        let text = self
-            .files
-            .iter()
-            .rfind(|(_, range)| range.start <= offset)
-            .map_or(&[][..], |(_, range)| &self.text[range.clone()]);
+        let (_, range) = self.file_with(offset);
+        let text = &self.text[range];
         &text[start_of_content(text)..]
+    }
+
+    /// Returns the name and the range of the file that has `offset`.
+    fn file_with(&self, offset: usize) -> (PathBuf, Range<usize>) {
+        self.files.iter().rfind(|(_, range)| range.start <= offset).cloned().unwrap_or_default()
     }
 
     /// Returns how much more text fits in the memory limit.
@@ -194,29 +190,28 @@ impl<'a> Input<'a> {
         file: &Path,
         options: &ReadOptions,
     ) -> Result<(), ReadError> {
-        let file = file.to_owned();
+        let remaining_bytes = self.remaining_bytes(options);
         let too_large = || ReadError::TooLarge {
-            file: file.clone(),
+            file: file.to_owned(),
             limit_bytes: options.memory_limit_bytes.unwrap_or_default(),
         };
-        if bytes.len() > self.remaining_bytes(options) {
+        let malformed = |message| malformed_file(file, message);
+        if bytes.len() > remaining_bytes {
             return Err(too_large());
         }
-        let text =
-            unpack(bytes, &file, self.remaining_bytes(options)).map_err(|error| match error {
-                UnpackError::TooLarge => too_large(),
-                UnpackError::Malformed(message) => ReadError::Malformed {
-                    location: Location { file: file.clone(), line: 1, column: 1, offset: 0 },
-                    message,
-                },
-            })?;
+        let content = decompress(bytes, remaining_bytes).map_err(malformed)?;
+        check_is_text(&content, file).map_err(malformed)?;
+        if content.len() > remaining_bytes {
+            return Err(too_large());
+        }
+        let text = decode_utf_16(content).map_err(malformed)?;
         let start = self.text.len();
         if start == 0 {
             self.text = text;
         } else {
             self.text.to_mut().extend_from_slice(&text);
         }
-        self.files.push((file, start..self.text.len()));
+        self.files.push((file.to_owned(), start..self.text.len()));
         Ok(())
     }
 
@@ -325,13 +320,7 @@ impl<'a> Input<'a> {
     /// Returns the position of a byte of the text.
     #[must_use]
     pub fn location(&self, offset: usize) -> Location {
-        let (file, range) = self
-            .files
-            .iter()
-            .rev()
-            .find(|(_, range)| range.start <= offset)
-            .cloned()
-            .unwrap_or_default();
+        let (file, range) = self.file_with(offset);
         let before = &self.text[range.start..offset.min(range.end)];
         let line = &before[memrchr(b'\n', before).map_or(0, |newline| newline + 1)..];
         let characters = line.iter().filter(|byte| **byte & 0xc0 != 0x80).count();

@@ -49,9 +49,6 @@ pub enum RecordError {
     /// The event violates an invariant, which is a bug in the caller. The recorder remains usable.
     #[error("this event cannot be recorded: {0}")]
     Problem(#[from] Problem),
-    /// The event cannot be encoded as JSON. The recorder remains usable.
-    #[error("this event cannot be written as JSON: {0}")]
-    Encode(Arc<serde_json::Error>),
     /// [`Recorder::finish`] has been called.
     #[error("the recording is finished")]
     Finished,
@@ -209,12 +206,8 @@ impl State {
 
     /// Validates and buffers the event. On an error, the state is unchanged.
     fn append(&mut self, event: &Event) -> Result<(), RecordError> {
-        let length_before = self.buffer.len();
-        let accepted = match serde_json::to_writer(&mut self.buffer, event) {
-            Ok(()) => self.validator.accept(event).map_err(RecordError::Problem),
-            Err(error) => Err(RecordError::Encode(Arc::new(error))),
-        };
-        accepted.inspect_err(|_| self.buffer.truncate(length_before))?;
+        self.validator.accept(event)?;
+        serde_json::to_writer(&mut self.buffer, event).expect("every event has a form in JSON");
         self.buffer.push(b'\n');
         (self.events, self.last_time_ns) = (event.index + 1, event.time_ns);
         Ok(())

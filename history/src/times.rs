@@ -48,9 +48,16 @@ impl Time {
         }
     }
 
-    /// Converts to nanoseconds, given the file's unit.
+    /// Converts to nanoseconds, given the file's unit. The conversion is monotonic.
     pub(crate) fn in_ns(self, unit_ns: u64) -> u64 {
-        Scale { unit_ns }.ns(self)
+        let ns = match self {
+            Time::Whole(number) => number.saturating_mul(unit_ns),
+            Time::Fraction(whole, rest) => {
+                let fraction_ns = (rest * unit_ns as f64).round() as u64;
+                whole.saturating_mul(unit_ns).saturating_add(fraction_ns)
+            }
+        };
+        ns.min(MISSING - 1)
     }
 
     pub(crate) fn number(self) -> f64 {
@@ -160,49 +167,27 @@ pub(crate) fn cross_midnight(times: impl Iterator<Item = Time> + Clone) -> bool 
         && !has_hours(24.0..f64::INFINITY)
 }
 
-/// A file's unit of time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Scale {
-    unit_ns: u64,
-}
-
 /// The candidate units, in nanoseconds.
 const UNITS_NS: [u64; 3] = [1_000_000_000, 1_000_000, 1_000];
 
-impl Scale {
-    /// Guesses the unit. Fractions are seconds unless that would overflow. Integers are nanoseconds
-    /// unless they are recent Unix times in another unit.
-    pub(crate) fn of(times: impl Iterator<Item = Time>) -> Scale {
-        let mut has_fraction = false;
-        let mut least = f64::INFINITY;
-        let mut greatest = 0.0_f64;
-        for time in times {
-            has_fraction |= matches!(time, Time::Fraction(..));
-            (least, greatest) = (least.min(time.number()), greatest.max(time.number()));
+/// Guesses a file's unit of time, in nanoseconds. Fractions are seconds unless that would overflow.
+/// Integers are nanoseconds unless they are recent Unix times in another unit.
+pub(crate) fn guess_unit_ns(times: impl Iterator<Item = Time>) -> u64 {
+    let mut has_fraction = false;
+    let mut least = f64::INFINITY;
+    let mut greatest = 0.0_f64;
+    for time in times {
+        has_fraction |= matches!(time, Time::Fraction(..));
+        (least, greatest) = (least.min(time.number()), greatest.max(time.number()));
+    }
+    let fits = |unit_ns: &u64| {
+        let second = 1e9 / *unit_ns as f64;
+        if has_fraction {
+            greatest < 1e10 * second
+        } else {
+            // From 2008 to 2049, all within eleven days.
+            least >= 1.2e9 * second && greatest < 2.5e9 * second && greatest - least < 1e6 * second
         }
-        let fits = |unit_ns: &u64| {
-            let second = 1e9 / *unit_ns as f64;
-            if has_fraction {
-                greatest < 1e10 * second
-            } else {
-                // From 2008 to 2049, all within eleven days.
-                least >= 1.2e9 * second
-                    && greatest < 2.5e9 * second
-                    && greatest - least < 1e6 * second
-            }
-        };
-        Scale { unit_ns: UNITS_NS.into_iter().find(fits).unwrap_or(1) }
-    }
-
-    /// Converts `time` to nanoseconds. The conversion is monotonic.
-    pub(crate) fn ns(self, time: Time) -> u64 {
-        let ns = match time {
-            Time::Whole(number) => number.saturating_mul(self.unit_ns),
-            Time::Fraction(whole, rest) => {
-                let fraction_ns = (rest * self.unit_ns as f64).round() as u64;
-                whole.saturating_mul(self.unit_ns).saturating_add(fraction_ns)
-            }
-        };
-        ns.min(MISSING - 1)
-    }
+    };
+    UNITS_NS.into_iter().find(fits).unwrap_or(1)
 }

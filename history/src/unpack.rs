@@ -26,20 +26,8 @@ const BINARY: [(usize, &[u8], &str, &str); 6] = [
     (0, b"JEPSEN\0", "Jepsen's binary format", USE_HISTORY),
 ];
 
-/// Why a file could not be decoded.
-pub(crate) enum UnpackError {
-    TooLarge,
-    Malformed(String),
-}
-
-/// Returns the decoded text of the file called `name`. Fails if that text is longer than
-/// `limit_bytes`.
-pub(crate) fn unpack<'a>(
-    file: Cow<'a, [u8]>,
-    name: &Path,
-    limit_bytes: usize,
-) -> Result<Cow<'a, [u8]>, UnpackError> {
-    let content = decompress(file, limit_bytes).map_err(UnpackError::Malformed)?;
+/// Fails if the `content` of the file called `name` is in a known binary format.
+pub(crate) fn check_is_text(content: &[u8], name: &Path) -> Result<(), String> {
     let has_magic = |position: usize, magic: &[u8]| {
         content.get(position..).is_some_and(|rest| rest.starts_with(magic))
     };
@@ -47,26 +35,23 @@ pub(crate) fn unpack<'a>(
     let binary = BINARY.iter().find(|(position, magic, ..)| {
         has_magic(*position, magic) && (*position == 0 || content[..*position].contains(&0))
     });
-    // Fressian has no magic number.
-    let is_fressian = name.extension().is_some_and(|extension| extension == "fressian");
-    let binary = binary
-        .map(|(.., found, remedy)| (*found, *remedy))
-        .or(is_fressian.then_some(("Fressian, a binary format of Jepsen", USE_HISTORY)));
-    if let Some((found, remedy)) = binary {
-        return Err(UnpackError::Malformed(format!(
-            "expected a text, or one compressed with gzip or zstd, found {found}. {remedy}"
-        )));
-    }
-    if content.len() > limit_bytes {
-        return Err(UnpackError::TooLarge);
-    }
+    let (found, remedy) = match binary {
+        Some(&(.., found, remedy)) => (found, remedy),
+        // Fressian has no magic number.
+        None if name.extension().is_some_and(|extension| extension == "fressian") => {
+            ("Fressian, a binary format of Jepsen", USE_HISTORY)
+        }
+        None => return Ok(()),
+    };
+    Err(format!("expected a text, or one compressed with gzip or zstd, found {found}. {remedy}"))
+}
+
+/// Converts UTF-16 to UTF-8. Returns any other text as it is.
+pub(crate) fn decode_utf_16(content: Cow<'_, [u8]>) -> Result<Cow<'_, [u8]>, String> {
     let Some(bytes) = content.strip_prefix(UTF_16) else { return Ok(content) };
     let unit = |bytes: &[u8]| u16::from_le_bytes([bytes[0], bytes.get(1).copied().unwrap_or(0)]);
     let text = String::from_utf16(&bytes.chunks(2).map(unit).collect::<Vec<u16>>());
-    Ok(text
-        .map_err(|error| UnpackError::Malformed(format!("expected UTF-16: {error}")))?
-        .into_bytes()
-        .into())
+    Ok(text.map_err(|error| format!("expected UTF-16: {error}"))?.into_bytes().into())
 }
 
 /// Decodes gzip and zstd, but stops soon after `limit_bytes`. Returns any other file as it is.

@@ -1,14 +1,13 @@
 //! [`Value`]: keys, arguments, results and errors. It covers both JSON and EDN.
 
 use std::cmp::Ordering;
-use std::fmt;
 use std::sync::Arc;
 
 use arcstr::literal;
 use smallvec::SmallVec;
 
 use crate::decimal::Decimal;
-use crate::{Items, Notation, Text};
+use crate::{Items, Text};
 
 /// The maximum nesting depth of a value in a file, which protects the stack. A scalar has depth 0;
 /// a collection or tagged literal is one deeper than its deepest element.
@@ -110,10 +109,8 @@ impl Value {
     /// if it fits in 64 bits.
     #[must_use]
     pub fn integer(digits: &str) -> Option<Value> {
-        let (sign, magnitude) = match digits.strip_prefix(['+', '-']) {
-            Some(magnitude) => (if digits.starts_with('-') { "-" } else { "" }, magnitude),
-            None => ("", digits),
-        };
+        let sign = if digits.starts_with('-') { "-" } else { "" };
+        let magnitude = digits.strip_prefix(['+', '-']).unwrap_or(digits);
         if magnitude.is_empty() || !magnitude.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
@@ -181,10 +178,9 @@ impl Value {
 
     /// Returns the nesting depth; see [`MAX_DEPTH`].
     pub(crate) fn depth(&self) -> usize {
-        let deepest = |elements: &[Value]| 1 + elements.iter().map(Value::depth).max().unwrap_or(0);
         match self {
             Value::List(elements) | Value::Vector(elements) | Value::Set(elements) => {
-                deepest(elements)
+                1 + elements.iter().map(Value::depth).max().unwrap_or(0)
             }
             Value::Map(entries) => {
                 1 + entries
@@ -341,12 +337,5 @@ impl From<String> for Value {
 impl From<Vec<Value>> for Value {
     fn from(elements: Vec<Value>) -> Self {
         Value::vector(elements)
-    }
-}
-
-/// Formats the value on one line, in the current [`Notation`]: EDN by default.
-impl fmt::Display for Value {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Notation::current().write(formatter, self)
     }
 }

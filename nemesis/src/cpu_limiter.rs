@@ -23,6 +23,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::time::{ClockId, clock_getcpuclockid};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use crate::files::{answer, read_command};
 use crate::poll::machine_us;
@@ -114,29 +115,33 @@ struct LimitedProcess {
 /// The command file is malformed, or a process cannot be signalled. The processes are resumed in
 /// this case too.
 pub fn limit_cpu(command_file: &Path) -> Result<(), FileError> {
-    let terminate = Arc::new(AtomicBool::new(false));
-    for signal in
-        [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP]
-    {
-        let registered = signal_hook::flag::register(signal, Arc::clone(&terminate));
-        registered.map_err(|error| FileError::new(command_file, error))?;
-    }
+    let terminate = catch_termination().map_err(|error| FileError::new(command_file, error))?;
     let mut limited = Vec::new();
     let done = throttle(command_file, &mut limited, &terminate);
     let released = limited.iter_mut().map(LimitedProcess::resume).fold(Ok(()), Result::and);
     done.and(released.map_err(|errno| FileError::new(command_file, errno)))
 }
 
+/// Keeps SIGINT, SIGTERM and SIGHUP from ending this process. Returns a flag that they set.
+pub(crate) fn catch_termination() -> std::io::Result<Arc<AtomicBool>> {
+    let terminate = Arc::new(AtomicBool::new(false));
+    for signal in [SIGINT, SIGTERM, SIGHUP] {
+        signal_hook::flag::register(signal, Arc::clone(&terminate))?;
+    }
+    Ok(terminate)
+}
+
+#[allow(clippy::disallowed_methods, reason = "throttling needs real time")]
 fn throttle(
     command_file: &Path,
     limited: &mut Vec<LimitedProcess>,
     terminate: &AtomicBool,
 ) -> Result<(), FileError> {
-    let cpu_limiter = this_process();
+    let cpu_limiter = ProcessIdentity::of_this_process();
     let mut status =
         CpuLimitAnswer { serial: 0, percent: 0, stops: 0, used_ms: 0, at_ms: 0, cpu_limiter };
     let mut last: Option<CpuLimitCommand> = None;
-    let mut period_ends = now() + PERIOD;
+    let mut period_ends = Instant::now() + PERIOD;
     for polls in 0_u64.. {
         if terminate.load(Ordering::Relaxed) {
             break;
@@ -164,7 +169,7 @@ fn throttle(
         }
         let Some(command) = &last else { continue };
         let mut stops = 0;
-        if now() >= period_ends {
+        if Instant::now() >= period_ends {
             period_ends += PERIOD;
             for limited in limited.iter_mut() {
                 limited.allowance.renew(command.percent);
@@ -180,7 +185,7 @@ fn throttle(
                 answer(command_file, &status)?;
             }
         }
-        sleep();
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
@@ -202,7 +207,7 @@ fn update_all(limited: &mut [LimitedProcess]) -> nix::Result<u64> {
 impl LimitedProcess {
     /// Returns `None` if the process has exited.
     fn new(process: ProcessIdentity, percent: u32, is_stopped: bool) -> Option<LimitedProcess> {
-        if start_ticks(process.pid)? != process.start_ticks {
+        if !process.exists() {
             return None;
         }
         let clock = clock_getcpuclockid(Pid::from_raw(process.pid)).ok()?;
@@ -248,31 +253,10 @@ impl LimitedProcess {
 
 /// Signals a local process. Returns `ESRCH` if it has exited, even if its pid has been reused.
 pub(crate) fn send(process: ProcessIdentity, signal: Signal) -> nix::Result<()> {
-    if start_ticks(process.pid) != Some(process.start_ticks) {
+    if !process.exists() {
         return Err(Errno::ESRCH);
     }
     kill(Pid::from_raw(process.pid), signal)
-}
-
-pub(crate) fn this_process() -> ProcessIdentity {
-    let pid = std::process::id().cast_signed();
-    ProcessIdentity { pid, start_ticks: start_ticks(pid).unwrap_or(0) }
-}
-
-/// Returns the start time of a process, in clock ticks since boot: field 22 of `/proc/PID/stat`.
-fn start_ticks(pid: i32) -> Option<u64> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(19)?.parse().ok()
-}
-
-#[allow(clippy::disallowed_methods, reason = "throttling needs real time")]
-fn now() -> Instant {
-    Instant::now()
-}
-
-#[allow(clippy::disallowed_methods, reason = "throttling needs real time")]
-fn sleep() {
-    std::thread::sleep(POLL_INTERVAL);
 }
 
 #[cfg(test)]

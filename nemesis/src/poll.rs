@@ -17,12 +17,7 @@ pub struct Timeouts {
     /// Delay between two attempts to undo all faults.
     pub retry_ms: u64,
     /// Time after which no further attempt to undo all faults is started.
-    #[serde(default = "undo_ms")]
     pub undo_ms: u64,
-}
-
-fn undo_ms() -> u64 {
-    Timeouts::default().undo_ms
 }
 
 /// Returns the time of CLOCK_MONOTONIC, which all processes of the machine share.
@@ -68,6 +63,16 @@ impl Timeouts {
             // On a slow machine, frequent polls take the CPU from the process that is waited for.
             std::thread::sleep(Duration::from_millis(self.poll_ms).max(began.elapsed() / 16));
         }
+    }
+
+    /// Repeats `attempt` until it succeeds. After `settle_ms`, returns its last error.
+    pub(crate) fn retry<E>(&self, mut attempt: impl FnMut() -> Result<(), E>) -> Result<(), E> {
+        let mut result = Ok(());
+        let _: Result<_, ()> = self.wait_for(|| {
+            result = attempt();
+            Ok(result.is_ok().then_some(()))
+        });
+        result
     }
 
     /// Retries `attempt` within the limits `undo_attempts` and `undo_ms`, and returns whether it

@@ -232,7 +232,7 @@ impl Cause {
                 @if !self.faults.is_empty() {
                     div.scroll {
                         table {
-                            thead { (head(&["fault", "interval", "conclusion", "evidence"])) }
+                            (head(&["fault", "interval", "conclusion", "evidence"]))
                             tbody {
                                 @for fault in &self.faults {
                                     tr {

@@ -84,25 +84,25 @@ struct Columns {
     /// Index into `nodes` plus one; 0 if the node is unknown. Empty if no operation has a known
     /// node.
     node: Vec<u8>,
-    f: Vec<u32>,
+    f: Vec<usize>,
     /// 0 ok, 1 fail, 2 info.
-    outcome: Vec<u8>,
+    outcome: Vec<usize>,
     /// Index into `keys`; -1 if the operation has no key.
     key: Vec<i64>,
     /// Bits for the neighbours that are left out: 1 for the previous operation and 2 for the next,
     /// 4 and 8 for those with the same key.
     omitted: Vec<u8>,
     /// This and the following columns hold indices into `strings`.
-    label: Vec<u32>,
-    value: Vec<u32>,
-    result: Vec<u32>,
-    error: Vec<u32>,
+    label: Vec<usize>,
+    value: Vec<usize>,
+    result: Vec<usize>,
+    error: Vec<usize>,
 }
 
 /// Table of interned strings. Index 0 is the empty string.
 struct Strings {
     list: Vec<String>,
-    position_of: BTreeMap<String, u32>,
+    position_of: BTreeMap<String, usize>,
     limit: usize,
     bytes: usize,
 }
@@ -115,13 +115,13 @@ impl Strings {
         strings
     }
 
-    fn intern(&mut self, text: String) -> u32 {
+    fn intern(&mut self, text: String) -> usize {
         let text = if text.len() > self.limit { shortened(&text, self.limit) } else { text };
         if let Some(position) = self.position_of.get(&text) {
             return *position;
         }
         self.bytes += text.len() + 3;
-        let position = u32::try_from(self.list.len()).unwrap_or(0);
+        let position = self.list.len();
         self.list.push(text.clone());
         self.position_of.insert(text, position);
         position
@@ -132,7 +132,7 @@ impl Strings {
 pub(crate) struct Held {
     /// For each operation, its position in the history, and its label, argument, result and error
     /// as indices into `strings`. Sorted.
-    rows: Vec<(usize, [u32; 4])>,
+    rows: Vec<(usize, [usize; 4])>,
     strings: Strings,
     pub keys: BTreeSet<String>,
 }
@@ -211,17 +211,14 @@ pub(crate) fn json(facts: &Facts<'_>, logs: &Logs<'_>, held: &Held) -> String {
         functions: functions.iter().map(display_name).collect(),
         strings: &held.strings.list,
         operations: columns(facts, held, &functions, &key_positions),
-        faults: faults.kept.iter().map(|at| fault_row(facts, &facts.faults[*at])).collect(),
+        faults: faults.kept.iter().map(|fault| fault_row(facts, fault)).collect(),
         kinds: facts.fault_kinds.iter().map(display_name).collect(),
         nodes,
         violations: violations.chain(statements).collect(),
         logs: logs.lines.iter().map(|line| (line.time_ns, &*line.source, &*line.text)).collect(),
         keys,
     };
-    match serde_json::to_string(&page) {
-        Ok(text) => script_safe(&text),
-        Err(error) => unreachable!("the page data is always serializable: {error}"),
-    }
+    script_safe(&serde_json::to_string(&page).expect("the page data is always serializable"))
 }
 
 pub(crate) fn script_safe(json: &str) -> String {
@@ -260,9 +257,8 @@ fn columns(
         if has_nodes {
             columns.node.push(facts.nodes.of_operation[position].map_or(0, |node| node + 1));
         }
-        let f = functions.binary_search(&operation.f()).unwrap_or(0);
-        columns.f.push(u32::try_from(f).unwrap_or(0));
-        columns.outcome.push(outcome_index(operation.completion()) as u8);
+        columns.f.push(functions.binary_search(&operation.f()).unwrap_or(0));
+        columns.outcome.push(outcome_index(operation));
         let key = operation.key().and_then(|key| keys.get(display_key(key).as_str()).copied());
         columns.key.push(key.unwrap_or(-1));
         columns.label.push(label);
@@ -317,7 +313,7 @@ fn fault_row(facts: &Facts<'_>, fault: &Fault) -> Value {
     let end = fault.end_ns(facts.end_ns);
     json!({
         "id": display_name(&fault.id),
-        "kind": facts.kind_of(fault),
+        "kind": facts.fault_kinds.binary_search(&fault.kind).unwrap_or(0),
         "colour": facts.colour_of(&fault.kind),
         "what": shortened(&fault.what, 200),
         "nodes": shortened(&fault.nodes.join(" "), 400),
@@ -368,13 +364,13 @@ fn violation_row(
         "key": key.and_then(|key| keys.get(key).copied()).unwrap_or(-1),
         "title": key.map_or_else(|| "the history".to_owned(), |key| format!("key {key}")),
         "reason": shortened(&proof.what, REASON_LIMIT),
-        "end": violation.prefix_end_ns,
+        "end": violation.shown.at_ns,
         "flag": "not linearizable from here on",
         "violates": true,
         "leads": leads,
         "proof": proof_rows(held, &violation.shown),
         "operation": row(proof.operation).map_or(-1, usize::cast_signed),
-        "window": violation.window_ns,
+        "window": violation.shown.window_ns(facts.end_ns),
         "state": shortened(&proof.state, 200),
         // `steps` lists the end of the linearization, as (operation, resulting state). `omitted`
         // counts the steps before it.

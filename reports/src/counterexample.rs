@@ -33,7 +33,7 @@ const OPERATIONS_SHOWN: usize = 200;
 
 /// Returns the caption, without punctuation: `These 3 operations alone are not linearizable`.
 pub(crate) fn caption(minimal: &MinimalHistory) -> String {
-    let (this, operations) = match minimal.operations.len() as u64 {
+    let (this, operations) = match minimal.operations.len() {
         1 => ("This", "operation alone is".to_owned()),
         number => ("These", format!("{} alone are", plural(number, "operation"))),
     };
@@ -79,7 +79,7 @@ pub fn diagram(minimal: &MinimalHistory, culprit: u64, history: &History) -> Str
         );
     }
     if hidden > 0 {
-        let _ = writeln!(text, "… and {}", plural(hidden as u64, "more operation"));
+        let _ = writeln!(text, "… and {}", plural(hidden, "more operation"));
     }
     text
 }
@@ -112,14 +112,7 @@ impl Columns {
         let distance = (BARS_WIDTH / events.len().max(1)).clamp(1, 6);
         // Leave room for `▷` after the last event.
         let width = events.len().saturating_sub(1) * distance + 2;
-        Columns {
-            of_event: events
-                .into_iter()
-                .enumerate()
-                .map(|(rank, end)| (end, rank * distance))
-                .collect(),
-            width,
-        }
+        Columns { of_event: events.into_iter().zip((0..).step_by(distance)).collect(), width }
     }
 
     fn bar(&self, operation: &MinimalOperation) -> String {
@@ -196,13 +189,10 @@ pub fn markdown(
     history: &History,
 ) -> std::io::Result<Option<String>> {
     let partitions = verdict.checks.iter().flat_map(|check| &check.partitions);
-    let found =
-        partitions.flat_map(|partition| &partition.evidence).find_map(|evidence| match evidence {
-            Evidence::NonLinearizable(proof) => {
-                proof.minimal.as_ref().map(|minimal| (proof, minimal))
-            }
-            Evidence::Broken(_) | Evidence::Anomaly(_) => None,
-        });
+    let found = partitions.flat_map(|partition| &partition.evidence).find_map(|evidence| {
+        let Evidence::NonLinearizable(proof) = evidence else { return None };
+        Some((proof, proof.minimal.as_ref()?))
+    });
     let Some((proof, minimal)) = found else { return Ok(None) };
     Ok(Some(format!(
         "## {}\n\n{}\n\n{}, of {} in the history:\n\n{}\n{}\n",
@@ -223,7 +213,7 @@ pub fn markdown_of_transactions(
 ) -> std::io::Result<String> {
     let number = found.history.operations().len();
     let all = history.operations().len();
-    let why = evidence_text(std::iter::once(&found.evidence), &found.history);
+    let why = evidence_text(&[&found.evidence], &found.history);
     Ok(format!(
         "## {}\n\n{number} of {all} transactions, without their reads of other transactions:\n\n\
          {}\n{}\n",

@@ -80,41 +80,24 @@ fn faults_on_group(coverage: &Coverage, group: &str, nodes: &[String]) -> String
     format!("faults on {}: {families}", display_name(group))
 }
 
-/// How the executions of one command have ended.
-#[derive(Default)]
-struct Executions {
-    passed: u64,
-    failed: u64,
-    unknown: u64,
-}
-
-impl Executions {
-    fn add(&mut self, problems: &[CommandProblem]) {
-        if problems.is_empty() {
-            self.passed += 1;
-        } else if problems.iter().any(|problem| matches!(problem, CommandProblem::Failed(_))) {
-            self.failed += 1;
-        } else {
-            self.unknown += 1;
-        }
-    }
-
-    fn text(&self) -> String {
-        let Executions { passed, failed, unknown } = self;
-        match unknown {
-            0 => format!("{passed} of {} passed", passed + failed),
-            _ => format!("{passed} passed, {failed} failed, {unknown} unknown"),
-        }
+/// Says how the executions of one command have ended, given the problems of each.
+fn executions_text(executions: &[Vec<CommandProblem>]) -> String {
+    let is_failure = |problem: &CommandProblem| matches!(problem, CommandProblem::Failed(_));
+    let passed = executions.iter().filter(|problems| problems.is_empty()).count();
+    let failed = executions.iter().filter(|problems| problems.iter().any(is_failure)).count();
+    match executions.len() - passed - failed {
+        0 => format!("{passed} of {} passed", executions.len()),
+        unknown => format!("{passed} passed, {failed} failed, {unknown} unknown"),
     }
 }
 
 /// Returns the name, the kind and the outcome of each command and each assertion.
 pub(crate) fn properties(facts: &Facts<'_>) -> Vec<[String; 3]> {
-    let mut commands = BTreeMap::<_, Executions>::new();
+    let mut commands = BTreeMap::<_, Vec<_>>::new();
     let mut assertions = BTreeMap::new();
     for (_, seen) in observations(facts.inputs.history) {
         if let Observation::Command { name, problems, .. } = seen {
-            commands.entry(name).or_default().add(&problems);
+            commands.entry(name).or_default().push(problems);
         } else if let Observation::Assertion { name, kind, outcome } = seen {
             let worst = assertions.entry((name, kind)).or_insert(outcome);
             *worst = outcome.max(*worst);
@@ -128,7 +111,7 @@ pub(crate) fn properties(facts: &Facts<'_>) -> Vec<[String; 3]> {
     };
     let commands = commands
         .into_iter()
-        .map(|(name, executions)| [name, "command".to_owned(), executions.text()]);
+        .map(|(name, executions)| [name, "command".to_owned(), executions_text(&executions)]);
     commands
         .chain(
             assertions

@@ -61,7 +61,7 @@ pub(crate) fn svg(
     }
     let rows = rows(anomaly, describe_node);
     let height = rows.last()?.end;
-    let length = plural(anomaly.transactions.len() as u64, "transaction");
+    let length = plural(anomaly.transactions.len(), "transaction");
     let label = format!("{} of {length}", anomaly.name);
     Some(html! {
         svg.cycle

@@ -151,8 +151,8 @@ fn duration(duration_ns: u64) -> String {
     format!("{amount:.digits$} {unit}")
 }
 
-/// Formats a number with thousands separators: `12,345`.
-pub(crate) fn count(number: u64) -> String {
+/// Formats an unsigned integer with thousands separators: `12,345`.
+pub(crate) fn count(number: impl Display) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
     for (position, digit) in digits.chars().enumerate() {
@@ -165,9 +165,10 @@ pub(crate) fn count(number: u64) -> String {
 }
 
 /// `1 key`, `2 keys`.
-pub(crate) fn plural(number: u64, noun: &str) -> String {
-    let ending = if number == 1 { "" } else { "s" };
-    format!("{} {noun}{ending}", count(number))
+pub(crate) fn plural(number: impl Display, noun: &str) -> String {
+    let number = count(number);
+    let ending = if number == "1" { "" } else { "s" };
+    format!("{number} {noun}{ending}")
 }
 
 /// Returns `text` on one line without control characters, truncated to `limit` characters.

@@ -8,6 +8,7 @@ use labrys_sort::SharedSort as _;
 
 use crate::columns::VIOLATIONS_LIMIT;
 use crate::facts::Facts;
+use crate::faults::Fault;
 use crate::proof::Proof;
 use crate::violations::find;
 
@@ -128,11 +129,10 @@ pub(crate) struct Excerpt<T> {
     pub gaps: Vec<Interval>,
 }
 
-/// Returns the positions of the `limit` faults that are closest to the violations.
-pub(crate) fn faults(facts: &Facts<'_>, limit: usize) -> Excerpt<usize> {
-    let interval =
-        |at: &usize| (facts.faults[*at].apply_ns, facts.faults[*at].end_ns(facts.end_ns));
-    Focus::of(facts).closest(0..facts.faults.len(), limit, interval)
+/// Returns the `limit` faults that are closest to the violations.
+pub(crate) fn faults<'f>(facts: &'f Facts<'_>, limit: usize) -> Excerpt<&'f Fault> {
+    Focus::of(facts)
+        .closest(&facts.faults, limit, |fault| (fault.apply_ns, fault.end_ns(facts.end_ns)))
 }
 
 /// Returns the positions of all operations, the most important first, and how many of them belong

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hdrhistogram::Histogram;
 use labrys_checker::verdict::{Evidence, Validity, Verdict};
-use labrys_history::{Completion, EventKind, History, Operation};
+use labrys_history::{Completion, EventKind, Operation};
 
 use crate::Inputs;
 use crate::describe::{Times, display_key, display_name, shortened};
-use crate::faults::{Clocks, Fault, Leader, Observation, faults, observations, unquoted};
+use crate::faults::{Clocks, Fault, Leader, Observation, during, faults, observations, unquoted};
 use crate::lanes::Lanes;
-use crate::nodes::{Nodes, Sources};
+use crate::nodes::Nodes;
 use crate::proof::{Proof, Statement, leading_check, statements};
 use crate::violations::{Violation, key_text, violations};
 
@@ -85,23 +85,15 @@ pub(crate) struct KeyFacts {
 
 impl<'a> Facts<'a> {
     pub fn of(inputs: Inputs<'a>) -> Facts<'a> {
-        let history: &History = inputs.history;
+        let history = inputs.history;
         let operations = history.operations();
         let end_ns = history.events().last().map_or(0, |event| event.time_ns);
         let (leaders, clocks, observations) = observations(history);
         let faults = faults(history);
         let kinds: BTreeSet<&String> = faults.iter().map(|fault| &fault.kind).collect();
-        let names = &inputs.run.nodes;
-        let sources = Sources {
-            history,
-            operations: &operations,
-            faults: &faults,
-            leaders: &leaders,
-            names,
-            end_ns,
-        };
-        Facts {
-            nodes: Nodes::of(&sources),
+        let facts = Facts {
+            // They are derived from the other facts, below.
+            nodes: Nodes::default(),
             statements: statements(inputs.verdict, history, &operations),
             lanes: Lanes::new(&operations, inputs.run.concurrency),
             fault_kinds: kinds.into_iter().cloned().collect(),
@@ -116,7 +108,8 @@ impl<'a> Facts<'a> {
             end_ns,
             times: Times::of(history.events()),
             inputs,
-        }
+        };
+        Facts { nodes: Nodes::of(&facts), ..facts }
     }
 
     /// Returns the number of operations per outcome, in the order of [`OUTCOMES`].
@@ -124,11 +117,6 @@ impl<'a> Facts<'a> {
         std::array::from_fn(|at| {
             self.functions.values().map(|function| function.outcomes[at]).sum()
         })
-    }
-
-    /// Returns the index of the fault's kind in `fault_kinds`.
-    pub fn kind_of(&self, fault: &Fault) -> usize {
-        self.fault_kinds.binary_search(&fault.kind).unwrap_or(0)
     }
 
     /// Returns the palette index of a fault kind. A built-in kind has the same colour in every
@@ -145,15 +133,9 @@ impl<'a> Facts<'a> {
         })
     }
 
-    /// Returns the faults that overlap an interval, except those known to have had no effect.
+    /// Returns the faults that were active [`during`] an interval.
     pub fn faults_during(&self, from_ns: u64, to_ns: u64) -> Vec<&Fault> {
-        let overlaps =
-            |fault: &&Fault| fault.apply_ns <= to_ns && fault.end_ns(u64::MAX) >= from_ns;
-        self.faults
-            .iter()
-            .filter(overlaps)
-            .filter(|fault| fault.took_effect != Some(false))
-            .collect()
+        during(&self.faults, from_ns, to_ns)
     }
 
     /// Returns the nodes involved in a violation: those that served the operations of `proof`, and
@@ -215,12 +197,8 @@ impl<'a> Facts<'a> {
     /// Returns the non-linearizable sub-history that every output leads with; `None` if another
     /// kind of evidence leads.
     pub fn leading_violation(&self) -> Option<&Violation<'a>> {
-        let evidence = leading_check(self.inputs.verdict)?.violations().next();
-        if let Some(Evidence::NonLinearizable(_)) = evidence {
-            self.violations.first()
-        } else {
-            None
-        }
+        let evidence = leading_check(self.inputs.verdict)?.violations().next()?;
+        if let Evidence::NonLinearizable(_) = evidence { self.violations.first() } else { None }
     }
 
     /// Returns the statement that every output leads with, unless a non-linearizable sub-history
@@ -279,9 +257,9 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// Returns the index of an outcome in [`OUTCOMES`].
-pub(crate) fn outcome_index(completion: Completion<'_>) -> usize {
-    match completion {
+/// Returns the index of an operation's outcome in [`OUTCOMES`].
+pub(crate) fn outcome_index(operation: &Operation) -> usize {
+    match operation.completion() {
         Completion::Ok { .. } => OK,
         Completion::Fail { .. } => FAIL,
         Completion::Info { .. } => INFO,
@@ -293,7 +271,7 @@ fn functions(operations: &[Operation]) -> BTreeMap<String, FunctionFacts> {
     for operation in operations {
         let empty = || FunctionFacts { outcomes: [0; 3], latency_us: histogram() };
         let function = functions.entry(operation.f().to_owned()).or_insert_with(empty);
-        function.outcomes[outcome_index(operation.completion())] += 1;
+        function.outcomes[outcome_index(operation)] += 1;
         if let Completion::Ok { time_ns, .. } = operation.completion() {
             function
                 .latency_us
@@ -305,8 +283,8 @@ fn functions(operations: &[Operation]) -> BTreeMap<String, FunctionFacts> {
 
 /// Creates an auto-resizing histogram of microseconds with three significant digits.
 pub(crate) fn histogram() -> Histogram<u64> {
-    let mut histogram = Histogram::new_with_bounds(1, 3_600_000_000, 3)
-        .unwrap_or_else(|error| unreachable!("the histogram bounds are valid: {error}"));
+    let mut histogram =
+        Histogram::new_with_bounds(1, 3_600_000_000, 3).expect("the histogram bounds are valid");
     histogram.auto(true);
     histogram
 }

@@ -95,12 +95,17 @@ impl Fault {
     }
 }
 
+/// Returns the faults that overlap an interval, except those known to have had no effect.
+pub(crate) fn during(faults: &[Fault], from_ns: u64, to_ns: u64) -> Vec<&Fault> {
+    let overlaps = |fault: &Fault| fault.apply_ns <= to_ns && fault.end_ns(u64::MAX) >= from_ns;
+    faults.iter().filter(|fault| overlaps(fault) && fault.took_effect != Some(false)).collect()
+}
+
 /// Counts the recorded effects of `faults`: `2 took effect, 1 had no effect`. Returns `None` if
 /// none is recorded, as in an imported history.
-pub(crate) fn effects<'f>(faults: impl Iterator<Item = &'f Fault>) -> Option<String> {
-    let (took_effect, missed): (Vec<bool>, Vec<bool>) =
-        faults.filter_map(|fault| fault.took_effect).partition(|effect| *effect);
-    match (took_effect.len(), missed.len()) {
+pub(crate) fn effects(faults: &[Fault]) -> Option<String> {
+    let count = |effect| faults.iter().filter(|fault| fault.took_effect == Some(effect)).count();
+    match (count(true), count(false)) {
         (0, 0) => None,
         (took_effect, 0) => Some(format!("{took_effect} took effect")),
         (took_effect, missed) => Some(format!("{took_effect} took effect, {missed} had no effect")),

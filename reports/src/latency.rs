@@ -6,7 +6,10 @@
 //! enough points remain; each pass is O(n).
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
+use hdrhistogram::Histogram;
+use labrys_history::Completion;
 use plotters::prelude::*;
 
 use crate::facts::{FAIL, Facts, INFO, OK, OUTCOMES, histogram, outcome_index};
@@ -56,14 +59,14 @@ fn points(facts: &Facts<'_>) -> Vec<Point> {
             seconds: seconds(operation.invoke_time_ns()),
             milliseconds: (end_ns.saturating_sub(operation.invoke_time_ns()) as f64 / 1e6)
                 .max(0.001),
-            outcome: outcome_index(operation.completion()),
+            outcome: outcome_index(operation),
         })
     });
     completed.collect()
 }
 
 /// Returns the range of the latency axis in milliseconds, with some padding.
-fn latency_range(points: &[Point]) -> std::ops::Range<f64> {
+fn latency_range(points: &[Point]) -> Range<f64> {
     let widen =
         |(low, high): (f64, f64), p: &Point| (low.min(p.milliseconds), high.max(p.milliseconds));
     let (low, high) = points.iter().fold((f64::INFINITY, 0.0_f64), widen);
@@ -79,7 +82,7 @@ fn downsampled(
     points: &[Point],
     outcome: usize,
     facts: &Facts<'_>,
-    range: &std::ops::Range<f64>,
+    range: &Range<f64>,
 ) -> Vec<Point> {
     let duration = seconds_range(facts).end;
     let decades = (range.end / range.start).log10();
@@ -116,7 +119,7 @@ fn scatter(
     area: &Area<'_>,
     facts: &Facts<'_>,
     points: &[Point],
-    range: &std::ops::Range<f64>,
+    range: &Range<f64>,
 ) -> Result<(), Error> {
     let panel =
         Panel { title: "Latency of each operation", label: milliseconds_text, is_bottom: false };
@@ -145,7 +148,7 @@ fn outcome_legend(area: &Area<'_>, points: &[Point]) -> Result<(), Error> {
             FAIL => area.draw(&Cross::new((x, 18), 4, colour.stroke_width(1)))?,
             _ => area.draw(&TriangleMarker::new((x, 18), 5, colour.filled()))?,
         }
-        let caption = format!("{name} ({})", crate::describe::count(number as u64));
+        let caption = format!("{name} ({})", crate::describe::count(number));
         area.draw(&Text::new(caption, (x + 9, 12), text(13)))?;
         x += 110;
     }
@@ -156,12 +159,10 @@ fn outcome_legend(area: &Area<'_>, points: &[Point]) -> Result<(), Error> {
 /// midpoint of each window.
 fn series(facts: &Facts<'_>) -> [Vec<(f64, f64)>; QUANTILES.len()] {
     let window_ns = (facts.end_ns / WINDOWS).max(1);
-    let mut windows: BTreeMap<u64, hdrhistogram::Histogram<u64>> = BTreeMap::new();
-    for operation in
-        facts.operations.iter().filter(|operation| outcome_index(operation.completion()) == OK)
-    {
-        let Some(end_ns) = operation.completion().time_ns() else { continue };
-        let latency_us = end_ns.saturating_sub(operation.invoke_time_ns()) / 1_000;
+    let mut windows: BTreeMap<u64, Histogram<u64>> = BTreeMap::new();
+    for operation in &facts.operations {
+        let Completion::Ok { time_ns, .. } = operation.completion() else { continue };
+        let latency_us = time_ns.saturating_sub(operation.invoke_time_ns()) / 1_000;
         let window =
             windows.entry(operation.invoke_time_ns() / window_ns).or_insert_with(histogram);
         window.saturating_record(latency_us.max(1));
@@ -170,17 +171,12 @@ fn series(facts: &Facts<'_>) -> [Vec<(f64, f64)>; QUANTILES.len()] {
         seconds((number * window_ns).saturating_add(window_ns / 2)).min(seconds(facts.end_ns))
     };
     QUANTILES.map(|(quantile, _)| {
-        let value =
-            |window: &hdrhistogram::Histogram<u64>| window.value_at_quantile(quantile) as f64 / 1e3;
+        let value = |window: &Histogram<u64>| window.value_at_quantile(quantile) as f64 / 1e3;
         windows.iter().map(|(number, window)| (middle(*number), value(window))).collect()
     })
 }
 
-fn quantiles(
-    area: &Area<'_>,
-    facts: &Facts<'_>,
-    range: &std::ops::Range<f64>,
-) -> Result<(), Error> {
+fn quantiles(area: &Area<'_>, facts: &Facts<'_>, range: &Range<f64>) -> Result<(), Error> {
     let title = "Latency quantiles of successful operations";
     let panel = Panel { title, label: milliseconds_text, is_bottom: true };
     let mut chart = chart(area, facts, &panel, LogCoord::from(range.clone().log_scale()))?;

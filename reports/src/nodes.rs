@@ -9,6 +9,7 @@ use labrys_sort::SharedSort as _;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::describe::display_name;
+use crate::facts::Facts;
 use crate::faults::{Family, Fault, Leader, unquoted};
 
 /// Maximum number of nodes. An operation on a node beyond this limit is shown as if its node were
@@ -74,18 +75,6 @@ pub(crate) struct Nodes {
     pub groups: BTreeMap<String, String>,
 }
 
-/// The parts of a run that node states are derived from.
-pub(crate) struct Sources<'a> {
-    pub history: &'a History,
-    pub operations: &'a [Operation<'a>],
-    pub faults: &'a [Fault],
-    pub leaders: &'a [Leader],
-    /// The node names from the configuration. They are listed before nodes that appear only in the
-    /// history.
-    pub names: &'a [String],
-    pub end_ns: u64,
-}
-
 /// Returns the first 200 expected exits, or unexpected ones, each with the name of its node.
 fn exits(history: &History, are_expected: bool) -> impl Iterator<Item = (&Event, String, bool)> {
     let exits = observations(history).filter_map(move |(event, seen)| {
@@ -96,23 +85,24 @@ fn exits(history: &History, are_expected: bool) -> impl Iterator<Item = (&Event,
 }
 
 impl Nodes {
-    pub fn of(sources: &Sources<'_>) -> Nodes {
-        let served: Vec<Option<&Value>> = sources
+    /// Derives the nodes from the operations, the faults and the leaders in `facts`.
+    pub fn of(facts: &Facts<'_>) -> Nodes {
+        let served: Vec<Option<&Value>> = facts
             .operations
             .iter()
-            .map(|operation| node_field(sources.history, operation))
+            .map(|operation| node_field(facts.inputs.history, operation))
             .collect();
         let distinct: BTreeSet<&Value> = served.iter().flatten().copied().collect();
         let node = |name| Node { name, role: String::new(), spans: Vec::new() };
-        let list = names(sources, &distinct).into_iter().map(node);
-        let groups = groups(sources.history);
+        let list = names(facts, &distinct).into_iter().map(node);
+        let groups = groups(facts.inputs.history);
         let mut nodes = Nodes { list: list.collect(), groups, ..Nodes::default() };
         let position = |value| Some((value, nodes.position(&unquoted(value))? as u8));
         let positions: FxHashMap<&Value, u8> = distinct.into_iter().filter_map(position).collect();
         nodes.of_operation = served.iter().map(|value| positions.get((*value)?).copied()).collect();
-        nodes.add_faults(sources);
-        nodes.add_crashes(sources);
-        nodes.add_leaders(sources);
+        nodes.add_faults(facts);
+        nodes.add_crashes(facts);
+        nodes.add_leaders(facts);
         for node in &mut nodes.list {
             node.spans.shared_sort_by_key(|span| (span.state, span.from_ns));
         }
@@ -163,19 +153,18 @@ impl Nodes {
         }
     }
 
-    fn add_faults(&mut self, sources: &Sources<'_>) {
-        for fault in sources.faults.iter().filter(|fault| fault.took_effect != Some(false)) {
-            let interval = (fault.apply_ns, fault.end_ns(sources.end_ns));
+    fn add_faults(&mut self, facts: &Facts<'_>) {
+        for fault in facts.faults.iter().filter(|fault| fault.took_effect != Some(false)) {
+            let interval = (fault.apply_ns, fault.end_ns(facts.end_ns));
             let state = match fault.family {
                 Family::Kill | Family::PowerCut | Family::Restart => Some(State::Down),
                 Family::Pause => Some(State::Paused),
                 Family::Clock | Family::Disk | Family::Message | Family::Other => None,
             };
             if let Some(state) = state {
-                fault
-                    .nodes
-                    .iter()
-                    .for_each(|name| self.add(name, state, interval, state.class().to_owned()));
+                for name in &fault.nodes {
+                    self.add(name, state, interval, state.class().to_owned());
+                }
             }
             for (name, label) in self.cut_off(fault) {
                 self.add(&name, State::CutOff, interval, label);
@@ -207,11 +196,11 @@ impl Nodes {
 
     /// After an unexpected exit, a node counts as down until it serves an operation or its policy
     /// or a later fault restarts it.
-    fn add_crashes(&mut self, sources: &Sources<'_>) {
+    fn add_crashes(&mut self, facts: &Facts<'_>) {
         /// How long a node is shown as down if its restart policy brings it back.
         const RESTART_DELAY_NS: u64 = 1_000_000_000;
-        self.add_exits_during_disk_faults(sources);
-        for (exit, name, is_restarted) in exits(sources.history, false) {
+        self.add_exits_during_disk_faults(facts);
+        for (exit, name, is_restarted) in exits(facts.inputs.history, false) {
             let Some(position) = self.position(&name) else { continue };
             let restarts =
                 self.list[position].spans.iter().filter(|span| span.state == State::Down);
@@ -219,48 +208,47 @@ impl Nodes {
             let by_policy = is_restarted.then(|| exit.time_ns.saturating_add(RESTART_DELAY_NS));
             let to_ns = ends
                 .chain(by_policy)
-                .chain(self.next_success_ns(sources, position, exit.time_ns))
+                .chain(self.next_success_ns(facts, position, exit.time_ns))
                 .min();
-            let interval = (exit.time_ns, to_ns.unwrap_or(sources.end_ns));
+            let interval = (exit.time_ns, to_ns.unwrap_or(facts.end_ns));
             self.add(&name, State::Down, interval, "crashed".to_owned());
         }
     }
 
     /// Returns the start of the first operation after `time_ns` that a node has served.
-    fn next_success_ns(&self, sources: &Sources<'_>, position: usize, time_ns: u64) -> Option<u64> {
-        let served =
-            sources.operations.iter().zip(&self.of_operation).filter(|(operation, node)| {
-                **node == Some(position as u8)
-                    && matches!(operation.completion(), Completion::Ok { .. })
-            });
+    fn next_success_ns(&self, facts: &Facts<'_>, position: usize, time_ns: u64) -> Option<u64> {
+        let served = facts.operations.iter().zip(&self.of_operation).filter(|(operation, node)| {
+            **node == Some(position as u8)
+                && matches!(operation.completion(), Completion::Ok { .. })
+        });
         served.map(|(operation, _)| operation.invoke_time_ns()).find(|start_ns| *start_ns > time_ns)
     }
 
     /// A disk fault can make a node exit at any moment. The node then counts as down until undoing
     /// the fault restarts it.
-    fn add_exits_during_disk_faults(&mut self, sources: &Sources<'_>) {
-        for (exit, name, _) in exits(sources.history, true) {
+    fn add_exits_during_disk_faults(&mut self, facts: &Facts<'_>) {
+        for (exit, name, _) in exits(facts.inputs.history, true) {
             let Some(position) = self.position(&name) else { continue };
             let is_down = self.list[position]
                 .during(exit.time_ns, exit.time_ns.saturating_add(1))
                 .any(|span| span.state == State::Down);
-            let faults = sources
+            let faults = facts
                 .faults
                 .iter()
                 .filter(|fault| fault.family == Family::Disk && fault.nodes.contains(&name));
-            let mut active = faults.map(|fault| fault.apply_ns..fault.end_ns(sources.end_ns));
+            let mut active = faults.map(|fault| fault.apply_ns..fault.end_ns(facts.end_ns));
             if let Some(active) = active.find(|active| !is_down && active.contains(&exit.time_ns)) {
                 let to_ns = self
-                    .next_success_ns(sources, position, exit.time_ns)
+                    .next_success_ns(facts, position, exit.time_ns)
                     .map_or(active.end, |success_ns| success_ns.min(active.end));
                 self.add(&name, State::Down, (exit.time_ns, to_ns), "down".to_owned());
             }
         }
     }
 
-    fn add_leaders(&mut self, sources: &Sources<'_>) {
+    fn add_leaders(&mut self, facts: &Facts<'_>) {
         let mut led = BTreeSet::new();
-        for (leader, to_ns) in leaderships(sources) {
+        for (leader, to_ns) in leaderships(facts) {
             let group = self.groups.get(&leader.node).map(display_name);
             led.insert(group.clone());
             let Some(position) = self.position(&leader.node) else { continue };
@@ -289,19 +277,16 @@ impl Nodes {
 
 /// Returns the `node` field of the operation's completion, or else of its invocation.
 fn node_field<'h>(history: &'h History, operation: &Operation<'h>) -> Option<&'h Value> {
-    let invoked = || {
-        let extra = history.event(operation.invoke_index())?.extra();
-        extra.iter().find(|(name, _)| name == "node").map(|(_, value)| value)
-    };
+    let invoked = || history.event(operation.invoke_index())?.field("node");
     operation.completion_field("node").or_else(invoked).filter(|value| !value.is_nil())
 }
 
 /// Returns the configured names, followed by all others in natural order: `n2` before `n10`.
-fn names(sources: &Sources<'_>, served: &BTreeSet<&Value>) -> Vec<String> {
-    let in_faults = sources.faults.iter().flat_map(|fault| {
+fn names(facts: &Facts<'_>, served: &BTreeSet<&Value>) -> Vec<String> {
+    let in_faults = facts.faults.iter().flat_map(|fault| {
         fault.nodes.iter().chain(fault.cut.iter().flat_map(|(from, to)| [from, to])).cloned()
     });
-    let leader_names = sources.leaders.iter().map(|leader| leader.node.clone());
+    let leader_names = facts.leaders.iter().map(|leader| leader.node.clone());
     let others = served
         .iter()
         .map(|value| unquoted(value))
@@ -311,10 +296,11 @@ fn names(sources: &Sources<'_>, served: &BTreeSet<&Value>) -> Vec<String> {
     let mut others: Vec<String> = others.collect();
     others.shared_sort_by_key(|name| (name.len(), name.clone()));
     // The options of a recorded run do not say what its roles are called.
-    let of_groups: Vec<_> = groups(sources.history).into_keys().collect();
-    let are_known = of_groups.iter().all(|name| sources.names.contains(name));
-    let all =
-        (if are_known { sources.names } else { &of_groups }).iter().map(display_name).chain(others);
+    let of_groups: Vec<_> = groups(facts.inputs.history).into_keys().collect();
+    let configured = &facts.inputs.run.nodes;
+    let are_known = of_groups.iter().all(|name| configured.contains(name));
+    let first = if are_known { configured } else { &of_groups };
+    let all = first.iter().map(display_name).chain(others);
     let mut seen = BTreeSet::from([CLIENTS.to_owned()]);
     all.filter(|name| seen.insert(name.clone())).take(NODES_LIMIT).collect()
 }
@@ -322,10 +308,10 @@ fn names(sources: &Sources<'_>, served: &BTreeSet<&Value>) -> Vec<String> {
 /// Returns each leadership and its end. `role` events record when a leadership starts and ends. If
 /// the history has no such events, each leadership is assumed to last until the next leader is
 /// observed.
-fn leaderships(sources: &Sources<'_>) -> Vec<(Leader, u64)> {
+fn leaderships(facts: &Facts<'_>) -> Vec<(Leader, u64)> {
     let mut ended = Vec::new();
     let mut current: BTreeMap<String, Leader> = BTreeMap::new();
-    for (event, seen) in observations(sources.history) {
+    for (event, seen) in observations(facts.inputs.history) {
         let Observation::Role { node, leads, term } = seen else { continue };
         ended.extend(current.remove(&node).map(|leader| (leader, event.time_ns)));
         if leads {
@@ -333,10 +319,10 @@ fn leaderships(sources: &Sources<'_>) -> Vec<(Leader, u64)> {
             current.insert(node.clone(), Leader { time_ns: event.time_ns, node, term });
         }
     }
-    ended.extend(current.into_values().map(|leader| (leader, sources.end_ns)));
+    ended.extend(current.into_values().map(|leader| (leader, facts.end_ns)));
     if !ended.is_empty() {
         return ended;
     }
-    let ends = sources.leaders.iter().skip(1).map(|next| next.time_ns).chain([sources.end_ns]);
-    sources.leaders.iter().cloned().zip(ends).collect()
+    let ends = facts.leaders.iter().skip(1).map(|next| next.time_ns).chain([facts.end_ns]);
+    facts.leaders.iter().cloned().zip(ends).collect()
 }

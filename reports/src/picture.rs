@@ -75,7 +75,7 @@ struct Bar<'a> {
 
 impl Bar<'_> {
     fn classes(&self) -> String {
-        let outcome = ["lt-ok", "lt-fail", "lt-info"][outcome_index(self.operation.completion())];
+        let outcome = ["lt-ok", "lt-fail", "lt-info"][outcome_index(self.operation)];
         let role = match self.role {
             Role::Offending => "lt-unplaceable",
             Role::Candidate => "lt-candidate",
@@ -101,11 +101,8 @@ struct Scene<'a> {
 fn window_around(proof: &Proof, facts: &Facts<'_>) -> Scale {
     let position =
         facts.operations.partition_point(|operation| operation.invoke_time_ns() <= proof.at_ns);
-    let time_of = |position: usize| {
-        facts.operations.get(position).map(|operation| operation.invoke_time_ns())
-    };
-    let from_ns =
-        time_of(position.saturating_sub(OPERATIONS_SHOWN / 2)).unwrap_or(0).min(proof.from_ns);
+    let first = facts.operations.get(position.saturating_sub(OPERATIONS_SHOWN / 2));
+    let from_ns = first.map_or(0, Operation::invoke_time_ns).min(proof.from_ns);
     let after = (proof.at_ns - from_ns) / 4 + 1;
     Scale { from_ns, to_ns: proof.at_ns.saturating_add(after) }
 }
@@ -115,7 +112,8 @@ pub(crate) fn svg(facts: &Facts<'_>) -> String {
     let statement = facts.leading_statement();
     let scale = match (violation, statement) {
         (Some(violation), _) => {
-            Scale { from_ns: violation.window_ns.0, to_ns: violation.window_ns.1 }
+            let (from_ns, to_ns) = violation.shown.window_ns(facts.end_ns);
+            Scale { from_ns, to_ns }
         }
         (None, Some(statement)) => window_around(&statement.proof, facts),
         (None, None) => Scale { from_ns: 0, to_ns: beginning_ns(facts) },
@@ -147,20 +145,16 @@ pub(crate) fn svg(facts: &Facts<'_>) -> String {
         }
         lanes.retain(|_, lane| !lane.is_empty());
     }
-    let overlaps = |fault: &&Fault| {
+    let mut faults = excerpt::faults(facts, FAULTS_LIMIT).kept;
+    faults.retain(|fault| {
         fault.apply_ns <= scale.to_ns && fault.end_ns(facts.end_ns) >= scale.from_ns
-    };
-    let faults = excerpt::faults(facts, FAULTS_LIMIT).kept.into_iter().map(|at| &facts.faults[at]);
-    let faults = faults.filter(overlaps).collect();
+    });
     Scene { facts, scale, violation, statement, lanes, faults }.draw()
 }
 
 /// Returns the end of the window that contains the first operations.
 fn beginning_ns(facts: &Facts<'_>) -> u64 {
-    match facts.operations.get(OPERATIONS_SHOWN) {
-        Some(operation) => operation.invoke_time_ns(),
-        None => facts.end_ns.max(1),
-    }
+    facts.operations.get(OPERATIONS_SHOWN).map_or(facts.end_ns.max(1), Operation::invoke_time_ns)
 }
 
 fn roles(facts: &Facts<'_>, violation: &Violation<'_>) -> FxHashMap<usize, Role> {
@@ -204,14 +198,12 @@ fn is_shown(
 impl Scene<'_> {
     fn draw(&self) -> String {
         let title = self.title();
-        let reason = wrapped(&clean(&self.facts.reason()), 150, 3);
+        let reason = wrapped(&self.facts.reason(), 150, 3);
         let mut y = 30.0;
-        let mut body = html! {
-            text.lt-title x="16" y=(y) { (title) }
-        };
+        let mut heading = html! { text.lt-title x="16" y=(y) { (title) } };
         for line in &reason {
             y += 19.0;
-            body = html! { (body) text.lt-text x="16" y=(y) { (line) } };
+            heading = html! { (heading) text.lt-text x="16" y=(y) { (line) } };
         }
         y += 14.0;
         let top = y + 20.0;
@@ -219,41 +211,28 @@ impl Scene<'_> {
         let leader_row = if self.facts.leaders.is_empty() { 0.0 } else { 24.0 };
         let lanes_top = top + fault_rows + leader_row + 6.0;
         let lanes_bottom = lanes_top + self.lanes.len().max(1) as f64 * LANE_PX;
-        let notes = self.notes(lanes_bottom + 26.0);
-        let height = lanes_bottom + 26.0 + notes.1 + 34.0;
-        let svg = html! {
-            svg.lt
-                xmlns="http://www.w3.org/2000/svg"
-                viewBox=(format!("0 0 {WIDTH_PX} {height:.0}"))
-                width=(WIDTH_PX)
-                height=(format!("{height:.0}"))
-                role="img"
-                aria-label=(title)
-            {
-                title { (title) }
-                style { (PreEscaped(include_str!("assets/picture.css"))) }
-                (definitions())
-                rect.lt-paper width="100%" height="100%" {}
-                (body)
-                (self.shades(top, lanes_bottom))
-                (self.axis(y + 12.0, lanes_bottom))
-                (self.fault_rows(top))
-                (self.leaders(top + fault_rows, leader_row))
-                (self.lanes(lanes_top))
-                (self.prefix_end(top, lanes_bottom))
-                (notes.0)
-                (legend(height - 16.0, self))
-            }
+        let (notes, notes_px) = self.notes(lanes_bottom + 26.0);
+        let height = lanes_bottom + 26.0 + notes_px + 34.0;
+        let body = html! {
+            (heading)
+            (self.shades(top, lanes_bottom))
+            (self.axis(y + 12.0, lanes_bottom))
+            (self.fault_rows(top))
+            @if leader_row > 0.0 { (self.leaders(top + fault_rows)) }
+            (self.lanes(lanes_top))
+            (self.prefix_end(top, lanes_bottom))
+            (notes)
+            (legend(height - 16.0, self))
         };
-        svg.into_string()
+        document((WIDTH_PX, height), &title, "", &definitions(), &body)
     }
 
     fn title(&self) -> String {
         let validity = self.facts.inputs.verdict.validity;
         let mut parts = vec![summary::word(validity).to_owned()];
-        let name = clean(&self.facts.inputs.run.name);
+        let name = &self.facts.inputs.run.name;
         if !name.is_empty() {
-            parts.push(shortened(&name, 60));
+            parts.push(shortened(name, 60));
         }
         match self.violation {
             Some(violation) if validity == Validity::Invalid => {
@@ -280,7 +259,7 @@ impl Scene<'_> {
         html! {
             @for tick in first..=last.min(first.saturating_add(20)) {
                 @let time = tick as f64 * step_ns;
-                @let x = format!("{:.1}", self.scale.x(time as u64));
+                @let x = px(self.scale.x(time as u64));
                 line.lt-grid x1=(x) x2=(x) y1=(y + 4.0) y2=(bottom) {}
                 text.lt-tick x=(x) y=(y) { (label(time)) }
             }
@@ -333,10 +312,7 @@ impl Scene<'_> {
         }
     }
 
-    fn leaders(&self, y: f64, height: f64) -> Markup {
-        if height == 0.0 {
-            return html! {};
-        }
+    fn leaders(&self, y: f64) -> Markup {
         let leaders = &self.facts.leaders;
         let before =
             leaders.partition_point(|seen| seen.time_ns < self.scale.from_ns).saturating_sub(1);
@@ -369,29 +345,24 @@ impl Scene<'_> {
             @if self.lanes.is_empty() {
                 text.lt-text x=(px(GUTTER_PX)) y=(px(top + 20.0)) { "no operations" }
             }
-            @for (row, (lane, operations)) in self.lanes.iter().enumerate() {
+            @for (row, operations) in self.lanes.values().enumerate() {
                 @let y = top + row as f64 * LANE_PX;
+                @let bars = self.bars(operations, y + (LANE_PX - BAR_PX) / 2.0);
+                // The last process of a lane is the one closest to the violation.
                 text.lt-lane x=(px(GUTTER_PX - 10.0)) y=(px(y + 19.0)) {
-                    "process " (self.processes(*lane, operations))
+                    "process "
+                    @if let Some(last) = bars.last() { (display_name(last.operation.process())) }
                 }
                 line.lt-grid
                     x1=(px(GUTTER_PX))
                     x2=(px(WIDTH_PX - RIGHT_PX))
                     y1=(px(y + LANE_PX))
                     y2=(px(y + LANE_PX)) {}
-                @let bars = self.bars(operations, y + (LANE_PX - BAR_PX) / 2.0);
                 @for bar in &bars { (self.bar(bar)) }
                 @for bar in &bars { (self.labels(bar)) }
-                (self.earlier_candidates(operations, y + (LANE_PX - BAR_PX) / 2.0 - 1.5))
+                (self.earlier_candidates(&bars, y + (LANE_PX - BAR_PX) / 2.0 - 1.5))
             }
         }
-    }
-
-    /// Returns the last process visible in a lane, which is the one closest to the violation.
-    fn processes(&self, lane: u32, operations: &[(usize, Role)]) -> String {
-        let last =
-            operations.last().map(|(position, _)| self.facts.operations[*position].process());
-        last.map_or_else(|| self.facts.lanes.names[lane as usize].clone(), display_name)
     }
 
     /// Lays out a lane's bars. An operation with an unknown outcome extends to the next operation,
@@ -461,10 +432,10 @@ impl Scene<'_> {
     }
 
     /// Names the candidates that were invoked before the window, whose bars may not be visible.
-    fn earlier_candidates(&self, operations: &[(usize, Role)], y: f64) -> Markup {
-        let candidates = operations.iter().filter(|(_, role)| *role == Role::Candidate);
+    fn earlier_candidates(&self, bars: &[Bar<'_>], y: f64) -> Markup {
+        let candidates = bars.iter().filter(|bar| bar.role == Role::Candidate);
         let numbers: Vec<String> = candidates
-            .map(|(position, _)| &self.facts.operations[*position])
+            .map(|bar| bar.operation)
             .filter(|operation| operation.invoke_time_ns() < self.scale.from_ns)
             .map(|operation| format!("#{}", operation.invoke_index()))
             .collect();
@@ -501,7 +472,7 @@ impl Scene<'_> {
                 let headline = summary::headline(violation.proof);
                 let event = violation.proof.prefix_end;
                 (
-                    violation.prefix_end_ns,
+                    violation.shown.at_ns,
                     format!("not linearizable from here on{headline} (event {event})"),
                 )
             }
@@ -550,6 +521,33 @@ impl Scene<'_> {
         };
         (markup, height)
     }
+}
+
+/// Wraps `body` in a standalone SVG. `style` is added to the shared style sheet.
+pub(crate) fn document(
+    (width, height): (f64, f64),
+    title: &str,
+    style: &str,
+    definitions: &Markup,
+    body: &Markup,
+) -> String {
+    let svg = html! {
+        svg.lt
+            xmlns="http://www.w3.org/2000/svg"
+            viewBox=(format!("0 0 {width:.0} {height:.0}"))
+            width=(format!("{width:.0}"))
+            height=(format!("{height:.0}"))
+            role="img"
+            aria-label=(title)
+        {
+            title { (title) }
+            style { (PreEscaped(include_str!("assets/picture.css"))) (PreEscaped(style)) }
+            (definitions)
+            rect.lt-paper width="100%" height="100%" {}
+            (body)
+        }
+    };
+    svg.into_string()
 }
 
 fn definitions() -> Markup {

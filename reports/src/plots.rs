@@ -186,8 +186,7 @@ fn fault_legend(area: &Area<'_>, facts: &Facts<'_>) -> Result<(), Error> {
     let mut x = MARGIN_PX + LABELS_PX;
     let y = area.dim_in_pixel().1 as i32 - 14;
     if facts.faults.len() > SHADES_LIMIT {
-        let note =
-            format!("The {} faults are too many to shade.", count(facts.faults.len() as u64));
+        let note = format!("The {} faults are too many to shade.", count(facts.faults.len()));
         return area.draw(&Text::new(note, (x, y - 6), text(12)));
     }
     for kind in facts.fault_kinds.iter().take(2 * SHADES.len()) {

@@ -2,7 +2,6 @@
 
 use labrys_sort::SharedSort as _;
 use plotters::coord::types::RangedCoordf64;
-use rustc_hash::FxHashMap;
 
 use crate::describe::{count, shortened};
 use crate::facts::{Facts, OK, OUTCOMES, outcome_index};
@@ -62,18 +61,17 @@ fn rate(facts: &Facts<'_>, wanted: impl Fn(&labrys_history::Operation) -> bool) 
     let window = window(facts);
     let duration = seconds_range(facts).end;
     let windows = (duration / window).round().max(1.0) as usize;
-    let mut numbers: FxHashMap<usize, u64> = FxHashMap::default();
+    let mut numbers = vec![0_u64; windows];
     for operation in facts.operations.iter().filter(|operation| wanted(operation)) {
         if let Some(time_ns) = operation.completion().time_ns() {
-            *numbers.entry(((seconds(time_ns) / window) as usize).min(windows - 1)).or_default() +=
-                1;
+            numbers[((seconds(time_ns) / window) as usize).min(windows - 1)] += 1;
         }
     }
     // The last window is stretched or shortened to end with the run.
     let point = |number: usize| {
         let from = number as f64 * window;
         let to = if number + 1 == windows { duration } else { from + window };
-        ((from + to) / 2.0, numbers.get(&number).copied().unwrap_or(0) as f64 / (to - from))
+        ((from + to) / 2.0, numbers[number] as f64 / (to - from))
     };
     (0..windows).map(point).collect()
 }
@@ -85,7 +83,7 @@ fn by_outcome(facts: &Facts<'_>) -> Vec<Line> {
         name: format!("{} ({})", OUTCOMES[position], count(totals[position])),
         colour: OUTCOME_COLOURS[position],
         dash: dashes[position],
-        points: rate(facts, |operation| outcome_index(operation.completion()) == position),
+        points: rate(facts, |operation| outcome_index(operation) == position),
     };
     (0..OUTCOMES.len()).map(line).collect()
 }
@@ -99,7 +97,7 @@ fn by_function(facts: &Facts<'_>) -> Vec<Line> {
             colour: LINES[position % LINES.len()],
             dash: None,
             points: rate(facts, |operation| {
-                *operation.f() == **name && outcome_index(operation.completion()) == OK
+                *operation.f() == **name && outcome_index(operation) == OK
             }),
         };
     functions.into_iter().take(FUNCTIONS_LIMIT).enumerate().map(line).collect()

@@ -111,12 +111,14 @@ impl Colour {
         self.with(BOLD, text)
     }
 
-    fn validity(self, validity: Validity, text: &str) -> String {
-        match validity {
-            Validity::Valid => self.with(GREEN, text),
-            Validity::Unknown(_) => self.with(YELLOW, text),
-            Validity::Invalid => self.with(RED, text),
-        }
+    /// Returns the [`word`] of a verdict in its colour.
+    fn word(self, validity: Validity) -> String {
+        let style = match validity {
+            Validity::Valid => GREEN,
+            Validity::Unknown(_) => YELLOW,
+            Validity::Invalid => RED,
+        };
+        self.with(style, word(validity))
     }
 }
 
@@ -130,14 +132,14 @@ fn one_line(text: &str) -> String {
 fn title(out: &mut String, facts: &Facts<'_>, colour: Colour) {
     let verdict = facts.inputs.verdict;
     let run = facts.inputs.run;
-    let mut line = colour.validity(verdict.validity, word(verdict.validity));
+    out.push_str(&colour.word(verdict.validity));
     if !run.name.is_empty() {
-        let _ = write!(line, "  {}", colour.bold(&one_line(&run.name)));
+        let _ = write!(out, "  {}", colour.bold(&one_line(&run.name)));
     }
     if let Some(seed) = run.seed {
-        let _ = write!(line, "  seed {seed}");
+        let _ = write!(out, "  seed {seed}");
     }
-    let _ = writeln!(out, "{line}");
+    out.push('\n');
     if verdict.validity != Validity::Valid {
         let _ = writeln!(out, "  {}", facts.reason());
     }
@@ -170,7 +172,7 @@ fn violation(out: &mut String, facts: &Facts<'_>, colour: Colour) {
     other_anomalies(out, facts);
     match facts.inputs.run.story.as_ref().filter(|story| !story.brief.is_empty()) {
         Some(story) if has_picture && out.lines().count() + story.brief.len() > LINES_LIMIT => {
-            let steps = plural(story.full.len() as u64, "step");
+            let steps = plural(story.full.len(), "step");
             let _ = writeln!(out, "Story: the report shows the {steps} that led to this.");
         }
         Some(story) => out.push_str(&story.text()),
@@ -257,7 +259,8 @@ fn earlier_faults(out: &mut String, facts: &Facts<'_>, proof: &Proof, events: &[
         && let Some((node, sentence)) = losses.first()
     {
         let (at_s, sentence) = (cut.apply_ns as f64 / 1e9, shortened(sentence, 200));
-        let _ = writeln!(out, "  The power cut at {at_s:.1} s, on {node}: {sentence}.");
+        let _ =
+            writeln!(out, "  The power cut at {at_s:.1} s, on {}: {sentence}.", display_name(node));
     }
 }
 
@@ -427,7 +430,7 @@ pub(crate) fn anomaly_lines(out: &mut String, anomaly: &IsolationAnomaly) {
             if !elided.contains(&position) {
                 let _ = writeln!(out, "  {line}");
             } else if position == elided.start {
-                let _ = writeln!(out, "  … {} more, see the report", count(elided.len() as u64));
+                let _ = writeln!(out, "  … {} more, see the report", count(elided.len()));
             }
         }
     }
@@ -466,7 +469,7 @@ fn tested(out: &mut String, facts: &Facts<'_>) {
     {
         let mut line = format!("{} ok, {} fail, {} info", count(ok), count(fail), count(info));
         if !run.workload.is_empty() {
-            let nodes = plural(run.nodes.len() as u64, "node");
+            let nodes = plural(run.nodes.len(), "node");
             let _ = write!(line, " ({} on {nodes})", run.workload);
         }
         out.push_str(&scope::line("operations", &[line]));
@@ -482,7 +485,7 @@ fn tested(out: &mut String, facts: &Facts<'_>) {
             format!("{} {}", faults.count(), display_name(kind))
         };
         let mut line = facts.fault_kinds.iter().map(of_kind).collect::<Vec<_>>().join(", ");
-        line.extend(effects(facts.faults.iter()).map(|effects| format!(" ({effects})")));
+        line.extend(effects(&facts.faults).map(|effects| format!(" ({effects})")));
         out.push_str(&scope::line("faults", &[line]));
     }
 }

@@ -72,20 +72,19 @@ pub fn linearizations(verdict: &Verdict, history: &History) -> String {
     let mut text = String::new();
     for (key, order) in linearizations.iter().take(PARTITIONS_SHOWN) {
         let of_key = key.as_ref().map(|key| format!("of key {} ", shortened(key, TEXT_LIMIT)));
-        let length = plural(order.len() as u64, "operation");
+        let length = plural(order.len(), "operation");
         let _ = writeln!(text, "  a linearization {}with {length}:", of_key.unwrap_or_default());
         let first = order.len().min(OPERATIONS_PER_END);
         let last = order.len().saturating_sub(OPERATIONS_PER_END).max(first);
         order[..first].iter().for_each(|index| text.push_str(&description(index)));
         if last > first {
-            let _ = writeln!(text, "    … {} more", count((last - first) as u64));
+            let _ = writeln!(text, "    … {} more", count(last - first));
         }
         order[last..].iter().for_each(|index| text.push_str(&description(index)));
     }
     let more = linearizations.len().saturating_sub(PARTITIONS_SHOWN);
     if more > 0 {
-        let _ =
-            writeln!(text, "  … and {}; --json prints them all", plural(more as u64, "more key"));
+        let _ = writeln!(text, "  … and {}; --json prints them all", plural(more, "more key"));
     }
     text
 }

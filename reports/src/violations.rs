@@ -6,7 +6,7 @@ use labrys_sanitize::text;
 
 use crate::Inputs;
 use crate::describe::{display_key, sentence, shortened};
-use crate::faults::Fault;
+use crate::faults::{Fault, during};
 use crate::proof::Proof;
 
 /// Maximum number of faults that `list_faults` names.
@@ -24,12 +24,8 @@ pub(crate) struct Violation<'a> {
     pub operation: Option<usize>,
     /// The key as text, if the partition has one.
     pub key: Option<String>,
-    /// End time of the non-linearizable prefix.
-    pub prefix_end_ns: u64,
-    /// The operations that the report shows.
+    /// The operations that the report shows. Its time is the end of the non-linearizable prefix.
     pub shown: Proof,
-    /// Time window to display, which contains all of `shown`.
-    pub window_ns: (u64, u64),
 }
 
 /// Returns the position of the operation that event `index` invoked.
@@ -86,15 +82,10 @@ pub(crate) fn faults_before(
         (time_ns <= offending.invoke_time_ns()).then_some((time_ns, operation))
     });
     let (since_ns, last) = ended_before.max_by_key(|(time_ns, _)| *time_ns)?;
-    let was_active = |fault: &&Fault| {
-        fault.took_effect != Some(false)
-            && fault.apply_ns <= offending.invoke_time_ns()
-            && fault.end_ns(u64::MAX) >= since_ns
-    };
-    let describe = |text: &str| shortened(text, DESCRIPTION_LIMIT);
-    let active = list_faults(&faults.iter().filter(was_active).collect::<Vec<_>>())?;
+    let active = list_faults(&during(faults, since_ns, offending.invoke_time_ns()))?;
     let call = |operation: &Operation| {
-        format!("#{} ({})", operation.invoke_index(), describe(&sentence(operation)))
+        let description = shortened(&sentence(operation), DESCRIPTION_LIMIT);
+        format!("#{} ({description})", operation.invoke_index())
     };
     Some(format!(
         "Faults between the last consistent operation {} and {}: {active}.",
@@ -153,8 +144,7 @@ pub(crate) fn violations<'a>(
             .map(display_key)
             .or_else(|| key_text(&partition.key));
         let shown = Proof::of_violation(proof, operations, prefix_end_ns);
-        let window_ns = shown.window_ns(end_ns);
-        Violation { checker, proof, operation, key, prefix_end_ns, shown, window_ns }
+        Violation { checker, proof, operation, key, shown }
     };
     let mut found = Vec::new();
     for check in &verdict.checks {

@@ -70,14 +70,13 @@ impl Record {
 impl fmt::Display for Record {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = Duration::from_nanos(self.time_ns).as_secs_f64();
-        let thread = self.thread;
-        let machine = self.machine;
+        let Record { thread, machine, data, .. } = self;
+        let name = name_of(self.number);
         write!(
             formatter,
-            "{} by thread {thread} on {machine} at {seconds:.6} s",
-            name_of(self.number)
+            "{name} by thread {thread} on {machine} at {seconds:.6} s (arguments with the hash \
+             {data:016x}"
         )?;
-        write!(formatter, " (arguments with the hash {:016x}", self.data)?;
         match self.result {
             Some(result) => write!(formatter, ", result {result})"),
             None => write!(formatter, ")"),

@@ -17,7 +17,6 @@ Examples:
 #[command(after_help = EXAMPLES)]
 pub struct Arguments {
     /// Target shell
-    #[arg(value_enum)]
     shell: Shell,
 }
 

@@ -13,7 +13,7 @@ use labrys_import::memory::memory_budget_bytes;
 
 use crate::commands::format_named;
 use crate::commands::reading::Reading;
-use crate::exit::{Failure, Outcome};
+use crate::exit::{ENVIRONMENT, Failure, Outcome, USAGE};
 
 const EXAMPLES: &str = "Examples:
   labrys convert history.jsonl history.edn                    for Knossos, Elle and elle-cli
@@ -66,11 +66,9 @@ pub fn run(arguments: &Arguments) -> Outcome {
         Ok(notes) => notes,
         // The pipe was closed, e.g. by `| head`.
         Err(WriteError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(0),
-        Err(error @ WriteError::Io(_)) => {
-            return Err(Failure::environment(anyhow!(error).context(format!("writing {name}"))));
-        }
         Err(error) => {
-            return Err(Failure::usage(anyhow!(error).context(format!("writing {name}"))));
+            let code = if matches!(error, WriteError::Io(_)) { ENVIRONMENT } else { USAGE };
+            return Err(Failure { code, error: anyhow!(error).context(format!("writing {name}")) });
         }
     };
     let events = report.history.events().len();
@@ -92,10 +90,9 @@ pub fn run(arguments: &Arguments) -> Outcome {
 fn format_of_target(arguments: &Arguments) -> anyhow::Result<Format> {
     let format = arguments.to.or_else(|| Format::written_by_extension(&arguments.target));
     let names = Format::names(Format::WRITABLE);
-    let format = format.ok_or_else(|| {
-        let target = arguments.target.display();
-        anyhow!("{target}: the format is missing. Add --to FORMAT: {names}")
-    })?;
+    let Some(format) = format else {
+        bail!("{}: the format is missing. Add --to FORMAT: {names}", arguments.target.display())
+    };
     ensure!(Format::WRITABLE.contains(&format), WriteError::ReadOnly(format));
     Ok(format)
 }

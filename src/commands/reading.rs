@@ -85,24 +85,16 @@ fn pair(text: &str) -> Result<(String, String), String> {
         .filter(|(_, to)| !to.is_empty())
         .ok_or("write the file's name, `=`, and its meaning")?;
     // The readers drop the colon of a name.
-    Ok((
-        from.strip_prefix(':').map_or_else(|| for_whole_file(from), for_whole_file)?,
-        to.to_owned(),
-    ))
+    Ok((for_whole_file(from.strip_prefix(':').unwrap_or(from))?, to.to_owned()))
 }
 
 fn field(text: &str) -> Result<(String, String), String> {
     let (from, to) = pair(text)?;
-    let names =
-        || labrys_history::field_names().map(|names| names[0]).collect::<Vec<_>>().join(", ");
     if is_field_name(&to) || to == TRANSACTION_ORDER || models_with_field(&to).next().is_some() {
-        Ok((from, to))
-    } else {
-        Err(format!(
-            "`{to}` is not a standard field. Use one of {}, or a field of a model",
-            names()
-        ))
+        return Ok((from, to));
     }
+    let names = labrys_history::field_names().map(|names| names[0]).collect::<Vec<_>>().join(", ");
+    Err(format!("`{to}` is not a standard field. Use one of {names}, or a field of a model"))
 }
 
 fn outcome(text: &str) -> Result<(String, Outcome), String> {

@@ -7,6 +7,8 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use labrys_campaign::gate::RawGateFile;
+use labrys_catalog::clients::etcd::Etcd;
+use labrys_catalog::clients::{Http, Redis};
 use labrys_catalog::description::Description;
 use labrys_checker::transactions::consistency::{LEVELS, Level};
 use labrys_checker::transactions::sessions::Guarantee;
@@ -42,8 +44,12 @@ fn schema_of<T: JsonSchema>() -> Value {
     let mut schema = generator.root_schema_for::<T>().to_value();
     if schema["definitions"].get("ClientKind").is_some() {
         // The harness does not know the protocols.
-        let settings = labrys_catalog::clients::settings_schemas(&mut generator)
-            .map(|(name, schema)| (name.to_owned(), schema.to_value()));
+        let settings = [
+            ("etcd", generator.subschema_for::<Etcd>()),
+            ("http", generator.subschema_for::<Http>()),
+            ("redis", generator.subschema_for::<Redis>()),
+        ]
+        .map(|(name, schema)| (name.to_owned(), schema.to_value()));
         schema = generator.root_schema_for::<T>().to_value();
         let settings: serde_json::Map<_, _> = settings.into_iter().collect();
         schema["definitions"]["ClientKind"]["anyOf"][0]["examples"] =

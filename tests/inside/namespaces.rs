@@ -378,11 +378,9 @@ fn a_testbed_can_be_ended_from_outside(identity: Identity) -> Result {
     let directory_name = directory.path().to_string_lossy().into_owned();
     let mut running = Scenario::new(identity, "park", &[&directory_name]).start()?;
     let parked: Parked = serde_json::from_str(&running.line()?)?;
-    let Liveness::Alive { init, others } = parked.identity.liveness()? else {
+    let Liveness::Alive { init } = parked.identity.liveness()? else {
         return Err("a running testbed is reported as gone".into());
     };
-    let names: Vec<&str> = others.iter().map(|other| other.name.as_str()).collect();
-    same("the daemon is named among the others", names.contains(&"sleep"), true)?;
     same("init is a child of the parent", parent_of(init.pid)?, running.pid())?;
 
     // An identity with the same namespace inodes, but another start time or boot ID, refers to a

@@ -13,6 +13,7 @@
 pub mod client;
 pub mod clients;
 pub mod generator;
+mod shared;
 pub mod testing;
 mod workloads;
 

@@ -129,88 +129,53 @@ impl Simulation {
     }
 
     /// Runs `generator` until it is exhausted. At equal times, completions come before invocations.
-    pub fn run(self, mut generator: impl Generator) -> Simulated {
-        let mut run = Run::new(self);
+    pub fn run(mut self, mut generator: impl Generator) -> Simulated {
+        let mut threads = Threads::new(self.client_count, self.seed);
+        // Pending completions, ordered by due time and then by invocation.
+        let mut in_flight: BTreeMap<(u64, u64), (Thread, Event)> = BTreeMap::new();
+        let mut events: Vec<Event> = Vec::new();
+        let mut time_ns: u64 = 0;
+        let mut taken: u64 = 0;
         let end = loop {
-            run.complete_due(&mut generator);
-            if run.taken >= run.simulation.operation_limit {
+            while let Some(next) = in_flight.first_entry().filter(|next| next.key().0 <= time_ns) {
+                let (thread, completion) = next.remove();
+                let event = Event { index: events.len() as u64, time_ns, ..completion };
+                threads.release(thread, event.kind == EventKind::Info);
+                generator.update(&threads.context(time_ns), &event);
+                events.push(event);
+            }
+            if taken >= self.operation_limit {
                 break End::OperationLimit;
             }
-            let context = run.threads.context(run.time_ns);
-            let wake_ns = match generator.peek(&context) {
-                Peek::At(at_ns) if at_ns <= run.time_ns => {
+            let context = threads.context(time_ns);
+            let due_ns = in_flight.keys().next().map(|(due_ns, _)| *due_ns);
+            match (generator.peek(&context), due_ns) {
+                (Peek::At(at_ns), _) if at_ns <= time_ns => {
                     let invocation = generator.take(&context);
-                    run.begin(invocation);
-                    continue;
+                    let reply = (self.reply)(time_ns, &invocation);
+                    let (begin, completion) = events_of(&invocation, reply.outcome);
+                    events.push(Event { index: events.len() as u64, time_ns, ..begin });
+                    threads.occupy(invocation.thread);
+                    taken += 1;
+                    let due_ns = time_ns.saturating_add(reply.latency_ns);
+                    in_flight.insert((due_ns, taken), (invocation.thread, completion));
                 }
-                Peek::At(at_ns) => Some(at_ns),
-                Peek::Pending if run.in_flight.is_empty() => break End::Stuck,
-                Peek::Exhausted if run.in_flight.is_empty() => break End::Exhausted,
-                Peek::Pending | Peek::Exhausted => None,
-            };
-            run.sleep_until(wake_ns);
-        };
-        Simulated { events: run.events, end }
-    }
-}
-
-struct Run {
-    simulation: Simulation,
-    time_ns: u64,
-    threads: Threads,
-    taken: u64,
-    /// Pending completions, ordered by due time and then by invocation.
-    in_flight: BTreeMap<(u64, u64), (Thread, Event)>,
-    events: Vec<Event>,
-}
-
-impl Run {
-    fn new(simulation: Simulation) -> Run {
-        Run {
-            time_ns: 0,
-            threads: Threads::new(simulation.client_count, simulation.seed),
-            taken: 0,
-            in_flight: BTreeMap::new(),
-            events: Vec::new(),
-            simulation,
-        }
-    }
-
-    fn begin(&mut self, invocation: Invocation) {
-        let reply = (self.simulation.reply)(self.time_ns, &invocation);
-        let mut begin = invocation.op.invocation(invocation.process.clone()).at(0, 0);
-        let mut completion = reply.outcome.completion(&begin).at(0, 0);
-        if matches!(invocation.thread, Thread::Nemesis(_)) {
-            (begin.kind, completion.kind) = (EventKind::Info, EventKind::Info);
-        }
-        self.record(begin);
-        self.threads.occupy(invocation.thread);
-        self.taken += 1;
-        let due_ns = self.time_ns.saturating_add(reply.latency_ns);
-        self.in_flight.insert((due_ns, self.taken), (invocation.thread, completion));
-    }
-
-    fn record(&mut self, event: Event) -> Event {
-        let event = Event { index: self.events.len() as u64, time_ns: self.time_ns, ..event };
-        self.events.push(event.clone());
-        event
-    }
-
-    fn complete_due(&mut self, generator: &mut impl Generator) {
-        while let Some(next) = self.in_flight.first_entry() {
-            if next.key().0 > self.time_ns {
-                return;
+                (Peek::At(at_ns), _) => time_ns = at_ns.min(due_ns.unwrap_or(at_ns)),
+                (Peek::Pending | Peek::Exhausted, Some(due_ns)) => time_ns = due_ns,
+                (Peek::Pending, None) => break End::Stuck,
+                (Peek::Exhausted, None) => break End::Exhausted,
             }
-            let (thread, completion) = next.remove();
-            let event = self.record(completion);
-            self.threads.release(thread, event.kind == EventKind::Info);
-            generator.update(&self.threads.context(self.time_ns), &event);
-        }
+        };
+        Simulated { events, end }
     }
+}
 
-    /// Advances the clock to the next completion or to `wake_ns`, whichever is earlier.
-    fn sleep_until(&mut self, wake_ns: Option<u64>) {
-        let due_ns = self.in_flight.keys().next().map(|(due_ns, _)| *due_ns);
-        self.time_ns = due_ns.into_iter().chain(wake_ns).min().unwrap_or(self.time_ns);
+/// Returns the invocation and the completion of an operation, without their indices and times.
+fn events_of(invocation: &Invocation, outcome: Outcome) -> (Event, Event) {
+    let mut begin = invocation.op.invocation(invocation.process.clone()).at(0, 0);
+    let mut completion = outcome.completion(&begin).at(0, 0);
+    if matches!(invocation.thread, Thread::Nemesis(_)) {
+        (begin.kind, completion.kind) = (EventKind::Info, EventKind::Info);
     }
+    (begin, completion)
 }

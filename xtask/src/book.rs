@@ -22,8 +22,7 @@ const BOOK: &str = "target/book";
 /// If mdBook fails, a page of `docs/` is not in the book, or a link leads to a file or an anchor
 /// that does not exist.
 pub fn build() -> Result<()> {
-    let mut files = Vec::new();
-    source_files(Path::new(""), &mut files)?;
+    let files = source_files(Path::new(""))?;
     copy_sources(&files)?;
     succeed(crate::tools::mdbook()?.arg("build"))?;
     copy_bug_reports(&files)?;
@@ -46,8 +45,9 @@ pub fn build() -> Result<()> {
     Ok(())
 }
 
-/// Adds the files below `directory`, except those that builds and runs make.
-pub fn source_files(directory: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
+/// Returns the files below `directory`, except those that builds and runs make.
+pub fn source_files(directory: &Path) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
     for entry in fs::read_dir(Path::new(".").join(directory))? {
         let (name, kind) = entry.and_then(|entry| Ok((entry.file_name(), entry.file_type()?)))?;
         if [".git", "target", "node_modules", "labrys-runs", "__pycache__"]
@@ -58,10 +58,21 @@ pub fn source_files(directory: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
         }
         let path = directory.join(name);
         if kind.is_dir() {
-            source_files(&path, files)?;
+            files.extend(source_files(&path)?);
         } else if path.is_file() {
             files.push(path);
         }
+    }
+    Ok(files)
+}
+
+/// Copies `files` to the same relative paths below `directory`.
+pub fn copy_files(files: &[PathBuf], directory: &Path) -> Result<()> {
+    for file in files {
+        let copy = directory.join(file);
+        fs::create_dir_all(copy.parent().unwrap_or(directory))
+            .and_then(|()| fs::copy(file, &copy))
+            .with_context(|| format!("copying {}", file.display()))?;
     }
     Ok(())
 }
@@ -71,12 +82,7 @@ fn copy_sources(files: &[PathBuf]) -> Result<()> {
     if source.exists() {
         fs::remove_dir_all(source).with_context(|| format!("removing {SOURCE}"))?;
     }
-    for file in files {
-        let copy = source.join(file);
-        fs::create_dir_all(copy.parent().unwrap_or(source))
-            .and_then(|()| fs::copy(file, &copy))
-            .with_context(|| format!("copying {}", file.display()))?;
-    }
+    copy_files(files, source)?;
     // mdBook expects the summary at the top, so its links move up by one directory.
     let summary =
         read(Path::new("docs/SUMMARY.md"))?.replace("](", "](docs/").replace("](docs/../", "](");

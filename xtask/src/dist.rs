@@ -7,6 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::book::{copy_files, source_files};
 use crate::{built, cargo, succeed};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -106,13 +107,7 @@ fn build_archive(programs: &Path, out: &Path) -> Result<()> {
     }
     succeed(Command::new(&labrys).arg("man").arg(prefix.join("share/man/man1")))?;
     // The documentation links to examples and sources all over the repository.
-    let mut files = Vec::new();
-    crate::book::source_files(Path::new(""), &mut files)?;
-    for file in files {
-        let copy = prefix.join("share/doc/labrys").join(&file);
-        fs::create_dir_all(copy.parent().expect("it is below the prefix"))?;
-        fs::copy(&file, copy).with_context(|| file.display().to_string())?;
-    }
+    copy_files(&source_files(Path::new(""))?, &prefix.join("share/doc/labrys"))?;
     let options = [
         "--create",
         "--gzip",

@@ -10,20 +10,17 @@ use crate::packages::is_installed;
 use crate::{built, cargo, succeed};
 
 pub fn mdbook() -> Result<Command> {
-    tool("mdbook", "mdbook=0.5", |prefix| {
-        let mut install = cargo(&["install", "--locked", "--debug", "mdbook@0.5.2", "--root"]);
-        install.arg(prefix);
-        install
-    })
+    tool("mdbook", "mdbook=0.5", |prefix| cargo_install("mdbook@0.5.2", prefix))
 }
 
 pub fn nextest() -> Result<Command> {
-    tool("cargo-nextest", "cargo-nextest", |prefix| {
-        let mut install =
-            cargo(&["install", "--locked", "--debug", "cargo-nextest@0.9.120", "--root"]);
-        install.arg(prefix);
-        install
-    })
+    tool("cargo-nextest", "cargo-nextest", |prefix| cargo_install("cargo-nextest@0.9.120", prefix))
+}
+
+fn cargo_install(package: &str, prefix: PathBuf) -> Command {
+    let mut install = cargo(&["install", "--locked", "--debug", package, "--root"]);
+    install.arg(prefix);
+    install
 }
 
 /// Installs the second oracle for transactions, which only crates.io has, and returns its path.

@@ -9,8 +9,7 @@ use anyhow::{Context, Result, ensure};
 const MAX_COLUMNS: usize = 100;
 
 pub fn check() -> Result<()> {
-    let mut files = Vec::new();
-    crate::book::source_files(Path::new(""), &mut files)?;
+    let mut files = crate::book::source_files(Path::new(""))?;
     files.retain(|file| file.extension().is_some_and(|extension| extension == "rs"));
     files.sort();
     let mut places = Vec::new();

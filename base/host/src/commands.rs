@@ -157,11 +157,13 @@ pub struct FailpointCommands {
 impl FailpointCommands {
     /// Returns every combination of failpoint and action.
     pub fn all(&self) -> Vec<Failpoint> {
-        let at = |at: &String| {
-            let failpoint = |action: &String| Failpoint { at: at.clone(), action: action.clone() };
-            self.actions.iter().map(failpoint).collect::<Vec<_>>()
-        };
-        self.places.iter().flat_map(at).collect()
+        let mut all = Vec::new();
+        for at in &self.places {
+            for action in &self.actions {
+                all.push(Failpoint { at: at.clone(), action: action.clone() });
+            }
+        }
+        all
     }
 }
 

@@ -34,6 +34,18 @@ pub enum HostError {
     Process { host: String, pid: i32, detail: String },
 }
 
+impl HostError {
+    /// Returns the error of a command that has no exit code.
+    pub fn command(host: &str, command: impl Into<String>, detail: impl ToString) -> HostError {
+        HostError::Command {
+            host: host.to_owned(),
+            command: command.into(),
+            detail: detail.to_string(),
+            exit_code: None,
+        }
+    }
+}
+
 /// A machine on which one node of the system under test runs.
 pub trait Host: Send + Sync {
     /// Returns the node's name, e.g. `n1`.
@@ -84,6 +96,11 @@ pub trait Host: Send + Sync {
 
     /// Returns the current state of a process.
     fn process_state(&self, process: ProcessIdentity) -> Result<ProcessState, HostError>;
+
+    /// Returns whether a process has exited.
+    fn is_gone(&self, process: ProcessIdentity) -> Result<bool, HostError> {
+        Ok(self.process_state(process)? == ProcessState::Gone)
+    }
 
     /// Returns the live processes of the node besides `daemon`, whatever their parent. Labrys's own
     /// helpers are not included.

@@ -11,6 +11,28 @@ pub struct ProcessIdentity {
     pub start_ticks: u64,
 }
 
+impl ProcessIdentity {
+    /// Identifies a process of this machine, even a zombie. `None` if there is no such process.
+    pub fn of(pid: i32) -> Option<ProcessIdentity> {
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+        // Field 2 is the command name in parentheses, which may itself contain any character.
+        let start_ticks =
+            stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(19)?.parse().ok()?;
+        Some(ProcessIdentity { pid, start_ticks })
+    }
+
+    /// Identifies this process.
+    pub fn of_this_process() -> ProcessIdentity {
+        let pid = std::process::id().cast_signed();
+        ProcessIdentity::of(pid).unwrap_or(ProcessIdentity { pid, start_ticks: 0 })
+    }
+
+    /// Returns whether this machine has the process, if only as a zombie.
+    pub fn exists(self) -> bool {
+        ProcessIdentity::of(self.pid) == Some(self)
+    }
+}
+
 /// The state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

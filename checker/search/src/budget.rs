@@ -142,9 +142,7 @@ impl<'a> Meter<'a> {
     /// Fails if allocating `more_bytes` would exceed the limit. Reserves nothing.
     pub fn check_memory(&self, more_bytes: usize) -> Result<(), Exhausted> {
         match self.budget.memory_limit_bytes {
-            Some(limit)
-                if self.held_bytes.load(Ordering::Relaxed).saturating_add(more_bytes) > limit =>
-            {
+            Some(limit) if self.held_bytes().saturating_add(more_bytes) > limit => {
                 Err(Exhausted::Memory(limit))
             }
             _ => Ok(()),
@@ -218,15 +216,9 @@ impl<'m> Pace<'m> {
 /// not enough, because the cost of comparing, hashing and dropping a model's states is not known in
 /// advance.
 #[derive(Clone, Copy, Debug)]
-pub struct Pulse {
+pub(crate) struct Pulse {
     steps: u64,
     last_check: Option<Duration>,
-}
-
-impl Default for Pulse {
-    fn default() -> Pulse {
-        Pulse::new()
-    }
 }
 
 impl Pulse {

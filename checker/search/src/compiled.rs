@@ -66,12 +66,8 @@ impl<'m> Compiled<'m> {
         Self::with_table_limit(model, calls, TABLE_LIMIT)
     }
 
-    /// Like [`Compiled::new`], but caches no transitions.
-    pub(crate) fn without_table(model: &'m dyn Machine, calls: &'m Calls) -> Self {
-        Self::with_table_limit(model, calls, 0)
-    }
-
-    fn with_table_limit(model: &'m dyn Machine, calls: &'m Calls, table_limit: usize) -> Self {
+    /// Like [`Compiled::new`], but caches at most `table_limit` transitions.
+    pub fn with_table_limit(model: &'m dyn Machine, calls: &'m Calls, table_limit: usize) -> Self {
         let mut compiled = Compiled {
             model,
             calls,
@@ -148,6 +144,12 @@ impl<'m> Compiled<'m> {
             self.table.resize(entries, NOT_CACHED);
         }
         id
+    }
+
+    /// Returns whether `call` is legal in `next`, with a different outcome than in `state`.
+    pub fn is_enabled(&mut self, state: StateId, next: StateId, call: CallId) -> bool {
+        let after = self.step(next, call);
+        after != REFUSED && self.step(state, call) != after
     }
 
     #[inline]

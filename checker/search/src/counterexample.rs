@@ -219,7 +219,7 @@ impl<'s> Stepper<'s> {
         while let Some((done, state)) = stack.pop() {
             let waiting = || intervals.iter().enumerate().filter(|(at, _)| done >> at & 1 == 0);
             let Some(deadline) =
-                waiting().filter_map(|(_, interval)| Some(interval.completed?.at)).min()
+                waiting().filter_map(|(_, interval)| interval.completed_at()).min()
             else {
                 return Ok(Searched::Linearizable);
             };
@@ -348,9 +348,8 @@ impl Attempt<'_> {
         let Violation { machine, intervals, order, blocked } = self.violation;
         let blocked_interval = &intervals[blocked as usize];
         let overlaps = |interval: &Interval<Call>| {
-            interval.completed.is_some_and(|completed| completed.at >= blocked_interval.invoked_at)
-                && Some(interval.invoked_at)
-                    <= blocked_interval.completed.map(|completed| completed.at)
+            interval.completed_at() >= Some(blocked_interval.invoked_at)
+                && Some(interval.invoked_at) <= blocked_interval.completed_at()
         };
         let changes: Vec<usize> = self.trace.changes(0, order.len()).collect();
         let first = changes.iter().position(|&rank| overlaps(&intervals[order[rank] as usize]));
@@ -516,7 +515,7 @@ impl Attempt<'_> {
         let mut positions = self.positions(kept);
         let began_at =
             positions.iter().map(|&position| intervals[position as usize].invoked_at).min();
-        let ended_at = intervals[blocked as usize].completed.map(|completed| completed.at);
+        let ended_at = intervals[blocked as usize].completed_at();
         let settled = &order[..self.start.max(self.trace.first)];
         let excluded: FxHashSet<u32> = settled.iter().chain(&positions).copied().collect();
         for (position, interval) in (0..).zip(intervals) {
@@ -553,11 +552,8 @@ impl Attempt<'_> {
     /// counts as crashed.
     fn interval(&self, position: u32) -> Interval<Call> {
         let Violation { intervals, blocked, .. } = self.violation;
-        let end = |position: u32| {
-            intervals[position as usize].completed.map(|completed| (completed.at, completed.index))
-        };
         let mut interval = intervals[position as usize].clone();
-        if end(position) > end(blocked) {
+        if interval.completed > intervals[blocked as usize].completed {
             interval.completed = None;
         }
         interval

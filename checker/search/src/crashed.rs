@@ -20,12 +20,6 @@ pub struct CrashSets {
     heap_bytes: usize,
 }
 
-impl Default for CrashSets {
-    fn default() -> CrashSets {
-        CrashSets::new()
-    }
-}
-
 impl CrashSets {
     pub const EMPTY: CrashSetId = 0;
 

@@ -27,18 +27,13 @@ type States = u128;
 
 /// A complete transition table. State 0 is the initial state.
 pub struct Domain {
-    states: usize,
-    /// The successor state: `next[call][state]`.
-    next: Vec<Vec<u8>>,
+    /// The number of states, at most 128.
+    pub states: usize,
+    /// The successor state, or [`REFUSED`]: `next[call][state]`.
+    pub next: Vec<Vec<u8>>,
 }
 
 impl Domain {
-    /// Creates a domain from `next[call][state]`: the successor, or [`REFUSED`]. There are at most
-    /// 128 `states`.
-    pub fn of_table(states: usize, next: Vec<Vec<u8>>) -> Domain {
-        Domain { states, next }
-    }
-
     /// Explores all states reachable from `starts`. Returns `None` if there are too many, or the
     /// time is up.
     pub fn of(
@@ -163,12 +158,10 @@ pub fn furthest_level_in(
     let mut possible: States = 1;
     // Each entry p in flight, with T(p).
     let mut in_flight: Vec<(u32, States)> = Vec::new();
-    for (level, &completing) in problem.completes.iter().enumerate() {
+    for (level, &completing) in (0_u32..).zip(&problem.completes) {
         pace.work((in_flight.len() + 1) * domain.states)?;
-        in_flight
-            .extend((problem.arrivals[level]..problem.arrivals[level + 1]).map(|entry| (entry, 0)));
-        let invoked_groups =
-            problem.groups.iter().take_while(|group| group.arrivals[0] as usize <= level);
+        in_flight.extend(problem.arriving(level).map(|entry| (entry, 0)));
+        let invoked_groups = problem.groups.iter().take_while(|group| group.arrivals[0] <= level);
         let calls = in_flight.iter().map(|&(entry, _)| problem.entries[entry as usize].call);
         let steps = domain.steps(calls.chain(invoked_groups.map(|group| group.call)));
         possible = closure(possible, &steps);
@@ -182,7 +175,7 @@ pub fn furthest_level_in(
             .expect("an operation is in flight until it completes");
         possible = in_flight.swap_remove(at).1;
         if possible == 0 {
-            return Ok(Some(level as u32));
+            return Ok(Some(level));
         }
         for (_, done) in &mut in_flight {
             *done &= possible;

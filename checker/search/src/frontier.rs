@@ -81,7 +81,7 @@ impl<const W: usize> Configuration<W> {
 
 /// A list of configurations that rejects a new one if a member dominates it. The test is limited by
 /// `DOMINANCE_SCAN_LIMIT`.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Antichain<const W: usize> {
     pub members: Vec<Configuration<W>>,
     by_state: Vec<Vec<u32>>,
@@ -92,15 +92,6 @@ pub(crate) struct Antichain<const W: usize> {
 }
 
 impl<const W: usize> Antichain<W> {
-    pub fn new() -> Self {
-        Antichain {
-            members: Vec::new(),
-            by_state: Vec::new(),
-            states: Vec::new(),
-            others: HashTable::new(),
-        }
-    }
-
     pub fn clear(&mut self) {
         self.members.clear();
         for state in self.states.drain(..) {

@@ -14,8 +14,8 @@ pub struct Interval<C> {
     pub completed: Option<Completed>,
 }
 
-/// The end of an interval.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The end of an interval. Ends are ordered by time, and then by event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Completed {
     /// Time of the completion.
     pub at: u64,
@@ -24,6 +24,16 @@ pub struct Completed {
 }
 
 impl<C> Interval<C> {
+    /// Returns the time of the completion, or `None` if the operation crashed.
+    pub fn completed_at(&self) -> Option<u64> {
+        self.completed.map(|completed| completed.at)
+    }
+
+    /// Returns whether the operation completed strictly before `other` was invoked.
+    pub fn precedes(&self, other: &Self) -> bool {
+        self.completed_at().is_some_and(|at| at < other.invoked_at)
+    }
+
     /// Returns this interval with another call.
     pub fn with<D>(&self, call: D) -> Interval<D> {
         let Interval { operation, invoked_at, completed, .. } = *self;

@@ -28,7 +28,7 @@ pub mod breadth;
 pub mod budget;
 pub mod compiled;
 pub mod counterexample;
-pub mod crashed;
+mod crashed;
 mod difference;
 pub mod domain;
 pub mod frontier;

@@ -146,7 +146,9 @@ impl Paths {
             } else if facts.blind_writes[entry.call as usize] {
                 let position = positions.find(|&at| {
                     let step = steps.get(at).filter(|step| step.level <= entry.level);
-                    step.is_some_and(|step| facts.is_blind_write(step.taken, problem))
+                    step.is_some_and(|step| {
+                        facts.blind_writes[problem.call_of(step.taken) as usize]
+                    })
                 });
                 if let Some(position) = position {
                     before[position].hidden.push(number as u32);
@@ -167,7 +169,6 @@ impl Paths {
 }
 
 /// The start of all paths: a state, and the operations already done.
-#[derive(Clone, Debug, Default)]
 pub(crate) struct Start {
     pub state: StateId,
     pub done: Vec<u32>,

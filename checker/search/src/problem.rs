@@ -119,7 +119,7 @@ impl Problem {
 
     /// Returns the entries that arrive at `level`. None arrive at the last level.
     #[inline]
-    pub(crate) fn arriving(&self, level: u32) -> std::ops::Range<u32> {
+    pub fn arriving(&self, level: u32) -> std::ops::Range<u32> {
         match self.arrivals.get(level as usize..level as usize + 2) {
             Some(&[start, end]) => start..end,
             Some(_) | None => 0..0,
@@ -272,21 +272,17 @@ impl Problem {
         for end in ends(intervals) {
             pace.work(1)?;
             let position = end.interval as usize;
-            let interval = &intervals[end.interval as usize];
             let call = call_of[position];
-            match (end.is_completion, interval.completed) {
+            match (end.is_completion, intervals[position].completed) {
                 (false, None) if self.calls.pure[call as usize] => {}
                 (false, None) => {
                     if group_of[call as usize] == NONE {
                         group_of[call as usize] = self.groups.len() as u32;
-                        let arrivals = Vec::new();
-                        let positions = Vec::new();
-                        let ranks = Vec::new();
                         self.groups.push(Group {
                             call,
-                            arrivals,
-                            positions,
-                            ranks,
+                            arrivals: Vec::new(),
+                            positions: Vec::new(),
+                            ranks: Vec::new(),
                             observers: None,
                             is_observed: true,
                         });
@@ -345,12 +341,8 @@ fn ends(intervals: &[Interval<Call>]) -> Vec<End> {
         let at = interval.invoked_at;
         let index = interval.operation;
         ends.push(End { at, is_completion: false, index, interval: position });
-        if let Some(completed) = interval.completed {
-            assert!(
-                completed.at >= interval.invoked_at,
-                "an operation completes after its invocation"
-            );
-            let Completed { at, index } = completed;
+        if let Some(Completed { at, index }) = interval.completed {
+            assert!(at >= interval.invoked_at, "an operation completes after its invocation");
             ends.push(End { at, is_completion: true, index, interval: position });
         }
     }

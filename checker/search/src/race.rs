@@ -148,9 +148,7 @@ impl Runner for Targeted<'_> {
             let target = reached + self.stride.min((self.beyond - reached) / 2).max(1);
             debug_assert!(reached < target && target < self.beyond, "a restart narrows the range");
             self.spent += self.search.configurations;
-            self.search = Search::new(self.model, self.problem, self.counted)
-                .stopping_at(target)
-                .with_target(target);
+            self.search = Search::new(self.model, self.problem, self.counted).stopping_at(target);
         }
     }
 
@@ -222,7 +220,7 @@ pub(crate) fn run(race: Race<'_>, bound: Option<u32>, limit: Turn<'_>) -> Solved
     if lanes.is_empty() {
         let search = Search::new(model, problem, counted);
         let search = match bound {
-            Some(level) => search.stopping_at(level).with_target(level),
+            Some(level) => search.stopping_at(level),
             None => search,
         };
         let beyond = bound.map_or(problem.completes.len() as u32, |level| level + 1);
@@ -280,16 +278,13 @@ pub(crate) fn run(race: Race<'_>, bound: Option<u32>, limit: Turn<'_>) -> Solved
             Some(found) => {
                 steps +=
                     lane.runner.steps() + lanes.iter().map(|lane| lane.runner.steps()).sum::<u64>();
-                let algorithm = lane.name;
-                let configurations = steps;
-                let rounds = 1;
                 return Solved {
                     found,
-                    algorithm,
-                    configurations,
+                    algorithm: lane.name,
+                    configurations: steps,
                     furthest,
                     bound,
-                    rounds,
+                    rounds: 1,
                     peak_bytes,
                 };
             }
@@ -308,8 +303,10 @@ fn breadth_first<'r>(
     account: Account<'r>,
 ) -> Option<Lane<'r>> {
     let runner: Box<dyn Runner + 'r> = match problem.slots {
-        0..=64 => Box::new(Breadth::<1>::new(model, problem, counted, goal, account.meter())),
-        65..=512 => Box::new(Breadth::<8>::new(model, problem, counted, goal, account.meter())),
+        0..=64 => Box::new(Breadth::<1>::new(model, problem, counted, None, goal, account.meter())),
+        65..=512 => {
+            Box::new(Breadth::<8>::new(model, problem, counted, None, goal, account.meter()))
+        }
         _ => return None,
     };
     Some(Lane { name: BREADTH_FIRST, runner, account })

@@ -87,8 +87,7 @@ fn longer(
     // A longer order may overuse crashed operations that the order found so far does not, so this
     // search is refined too.
     for _ in 0..ROUNDS_FOR_LONGER {
-        let mut search =
-            Search::new(model, problem, &counted).stopping_at(level).with_target(level);
+        let mut search = Search::new(model, problem, &counted).stopping_at(level);
         let longest = match search.run(configurations, &mut account) {
             Some(Found::Nothing { level: reached, longest }) if reached == level => longest,
             _ => return None,
@@ -113,43 +112,25 @@ fn count(counted: &mut [bool], groups: &[usize]) {
 fn overused_groups(problem: &Problem, path: &[Taken]) -> Vec<usize> {
     let mut used = vec![0_usize; problem.groups.len()];
     let mut is_overused = vec![false; problem.groups.len()];
-    let mut levels = Levels::at_the_start(problem);
+    let mut is_linearized = vec![false; problem.entries.len()];
+    let mut level = 0_usize;
     for &taken in path {
         match taken {
-            Taken::Entry(entry) => levels.linearize(entry),
+            Taken::Entry(entry) => {
+                is_linearized[entry as usize] = true;
+                while let Some(&next) = problem.completes.get(level)
+                    && is_linearized[next as usize]
+                {
+                    level += 1;
+                }
+            }
             Taken::Crashed(group) => {
                 let group = group as usize;
                 let arrival = problem.groups[group].arrivals.get(used[group]);
-                is_overused[group] |= arrival.is_none_or(|&arrival| arrival > levels.level);
+                is_overused[group] |= arrival.is_none_or(|&arrival| arrival as usize > level);
                 used[group] += 1;
             }
         }
     }
     (0..is_overused.len()).filter(|&group| is_overused[group]).collect()
-}
-
-/// Tracks the level along a path.
-struct Levels<'p> {
-    completes: &'p [u32],
-    is_linearized: Vec<bool>,
-    level: u32,
-}
-
-impl<'p> Levels<'p> {
-    fn at_the_start(problem: &'p Problem) -> Levels<'p> {
-        Levels {
-            completes: &problem.completes,
-            is_linearized: vec![false; problem.entries.len()],
-            level: 0,
-        }
-    }
-
-    fn linearize(&mut self, entry: u32) {
-        self.is_linearized[entry as usize] = true;
-        while let Some(&next) = self.completes.get(self.level as usize)
-            && self.is_linearized[next as usize]
-        {
-            self.level += 1;
-        }
-    }
 }

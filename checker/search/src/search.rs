@@ -253,15 +253,11 @@ impl<'p> Search<'p> {
         search
     }
 
-    /// Makes the search stop soon after reaching `level`. It then reports no linearization, which
-    /// is a proof only if `level` is known to be an upper bound on the reachable level.
+    /// Makes `level` the target, and the search stop soon after reaching it. It then reports no
+    /// linearization, which is a proof only if `level` is known to be an upper bound on the
+    /// reachable level.
     pub fn stopping_at(self, level: u32) -> Self {
-        Search { goal: Some(level), ..self }
-    }
-
-    /// Sets the target level.
-    pub fn with_target(self, level: u32) -> Self {
-        Search { target: level, ..self }
+        Search { goal: Some(level), target: level, ..self }
     }
 
     fn bytes(&self) -> usize {
@@ -309,10 +305,7 @@ impl<'p> Search<'p> {
                 self.frames.last_mut().expect("the search ends when the root frame is popped");
             if let Some(&candidate) = self.candidates.get(frame.next) {
                 frame.next += 1;
-                let undo = (self.state, self.used, self.level);
-                self.take(candidate.taken);
-                self.state = candidate.next_state;
-                self.enter(Some((candidate.taken, undo)), account)?;
+                self.enter(Some(candidate), account)?;
             } else if self.leave() {
                 return Ok(Some(self.no_linearization()));
             }
@@ -333,25 +326,28 @@ impl<'p> Search<'p> {
         account.report(work - std::mem::replace(&mut self.reported, work))
     }
 
-    /// Pushes a frame for the current configuration and generates its candidates.
+    /// Takes `step`, which only the root lacks. Pushes a frame for the new configuration, and
+    /// generates its candidates.
     fn enter(
         &mut self,
-        reached_by: Option<(Taken, (StateId, CrashSetId, u32))>,
+        step: Option<Candidate>,
         account: &mut Account<'_>,
     ) -> Result<(), Exhausted> {
         let start = self.candidates.len();
-        let (taken, (state_before, used_before, level_before)) = match reached_by {
-            Some((taken, before)) => (Some(taken), before),
-            None => (None, (self.state, self.used, self.level)),
-        };
+        let taken = step.map(|step| step.taken);
+        let state_before = self.state;
         self.frames.push(Frame {
             taken,
             state_before,
-            used_before,
-            level_before,
+            used_before: self.used,
+            level_before: self.level,
             next: start,
             start,
         });
+        if let Some(step) = step {
+            self.take(step.taken);
+            self.state = step.next_state;
+        }
         self.furthest = self.furthest.max(self.level);
         if self.level as usize == self.problem.completes.len() {
             return Ok(());
@@ -570,26 +566,21 @@ impl<'p> Search<'p> {
             while bits != 0 {
                 let entry = self.current[word * 64 + bits.trailing_zeros() as usize];
                 bits &= bits - 1;
-                if self.is_enabled(next_state, self.problem.entries[entry as usize].call) {
+                let call = self.problem.entries[entry as usize].call;
+                if self.compiled.is_enabled(self.state, next_state, call) {
                     return true;
                 }
             }
         }
-        for number in 0..self.problem.groups.len() {
-            let group = &self.problem.groups[number];
+        for group in &self.problem.groups {
             if group.arrivals[0] > self.level {
                 return false;
             }
-            if self.is_enabled(next_state, group.call) {
+            if self.compiled.is_enabled(self.state, next_state, group.call) {
                 return true;
             }
         }
         false
-    }
-
-    fn is_enabled(&mut self, next_state: StateId, call: CallId) -> bool {
-        let after = self.compiled.step(next_state, call);
-        after != REFUSED && self.compiled.step(self.state, call) != after
     }
 
     /// Updates the level, the slots and the crash set for a step. The caller updates the model's

@@ -25,7 +25,7 @@ impl<'p> Stepper<'p> {
     pub const INITIAL: StateId = 0;
 
     pub fn new(model: &'p dyn Machine, problem: &'p Problem, meter: &'p Meter<'p>) -> Self {
-        let compiled = Compiled::without_table(model, &problem.calls);
+        let compiled = Compiled::with_table_limit(model, &problem.calls, 0);
         Stepper { compiled, recent: vec![EMPTY; CACHED.0], pace: Pace::new(meter), tried: 0 }
     }
 

@@ -2,12 +2,14 @@
 //!
 //! Each model, transactional data model and workload checker has one declaration, in its own file,
 //! and one line in [`crate::catalog`]. No field has a default, so a new model must answer every
-//! question, and a new question must be answered by every model.
+//! question, and a new question must be answered by every model. Only a variant of another model
+//! takes the remaining answers from that one.
 
 use labrys_history::{Operation, Part, Value};
 
+use crate::builtin::violations::Violations;
 use crate::linearizable::Linearizable;
-use crate::types::checker::Checker;
+use crate::types::checker::{CheckError, Checker};
 use crate::types::initial::{Candidates, Initial};
 use crate::types::model::{ModelChoiceError, ModelError};
 
@@ -156,6 +158,17 @@ pub enum Inference {
     },
 }
 
+impl Inference {
+    /// Returns the inference of a model that has no candidates, so that its `open` variant decides.
+    pub(crate) const fn by_search(open: fn(&[Operation<'_>]) -> Linearizable) -> Inference {
+        Inference::Candidates {
+            candidates: |_| Candidates::guesses([]),
+            is_plausible: |_, _| false,
+            open: Some(open),
+        }
+    }
+}
+
 /// What a model needs to know about time.
 #[derive(Clone, Copy, Debug)]
 pub enum Time {
@@ -208,13 +221,16 @@ pub enum Property {
     Isolation(DataModel),
     /// The property of one of Jepsen's workloads.
     Workload {
-        /// Returns the checker.
-        checker: fn(Initial) -> Box<dyn Checker>,
+        /// Checks the operations on one independent key.
+        check: Check,
         /// A model that implies this property. A check of that model runs this checker first,
         /// because its explanations are clearer.
         implied_by: Option<&'static Declaration>,
     },
 }
+
+/// Checks the operations on one independent key, given its initial value.
+pub(crate) type Check = fn(&[Operation<'_>], &Initial, &mut Violations) -> Result<(), CheckError>;
 
 /// The weaker properties that can be checked in place of a model's linearizability.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -290,6 +306,57 @@ impl Declaration {
             f: operation.f().to_owned(),
             model: self.name.to_owned(),
             known: known.join(", "),
+        }
+    }
+
+    /// Returns the error for an initial value that does not suit the model.
+    pub(crate) fn wrong_initial(&self, expected: &str, found: &Value) -> ModelChoiceError {
+        ModelChoiceError::WrongInitial {
+            model: self.name.to_owned(),
+            expected: expected.to_owned(),
+            found: found.to_string(),
+        }
+    }
+
+    /// Returns the error for an argument of the wrong shape.
+    pub(crate) fn wrong_argument(&self, operation: &Operation, expected: &str) -> ModelError {
+        self.wrong_field(operation, expected, operation.value())
+    }
+
+    /// Returns the error for a result of the wrong shape.
+    pub(crate) fn wrong_result(
+        &self,
+        operation: &Operation,
+        expected: &str,
+        found: &Value,
+    ) -> ModelError {
+        let event = operation.completion().index().unwrap_or(operation.invoke_index());
+        self.wrong_shape(operation, event, &format!("{expected} as the result"), found)
+    }
+
+    /// Returns the error for an extra field of the wrong shape.
+    pub(crate) fn wrong_field(
+        &self,
+        operation: &Operation,
+        expected: &str,
+        found: &Value,
+    ) -> ModelError {
+        self.wrong_shape(operation, operation.invoke_index(), expected, found)
+    }
+
+    fn wrong_shape(
+        &self,
+        operation: &Operation,
+        event: u64,
+        expected: &str,
+        found: &Value,
+    ) -> ModelError {
+        ModelError::WrongShape {
+            event,
+            f: operation.f().to_owned(),
+            model: self.name.to_owned(),
+            expected: expected.to_owned(),
+            found: found.to_string(),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! [`CheckConfig`]: runs a list of checkers on a history and combines their verdicts.
 
+use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use labrys_history::History;
@@ -9,6 +10,7 @@ use crate::builtin::catalog;
 use crate::builtin::declaration::{Declaration, Property, Time};
 use crate::builtin::inference::FromInitial;
 use crate::builtin::transactions::Isolation;
+use crate::builtin::workload_checkers::WorkloadChecker;
 use crate::run::invariants::{
     NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE, RUN_COMPLETED,
     RecordedCheck, command_checkers,
@@ -17,7 +19,7 @@ use crate::types::checker::{CheckError, Checker, Context, bug_report};
 use crate::types::initial::Initial;
 use crate::types::model::ModelChoiceError;
 use crate::types::observer::{Observation, observations};
-use crate::types::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
+use crate::types::verdict::{CheckVerdict, UnknownKind, Verdict};
 
 /// The checkers to run, in order, and their context.
 #[derive(Default)]
@@ -44,20 +46,25 @@ impl<'a> CheckConfig<'a> {
         model: &'static Declaration,
         initial: Initial,
     ) -> Result<CheckConfig<'a>, ModelChoiceError> {
-        let implied = catalog::declarations().filter_map(|other| match other.property {
-            Property::Workload { checker, implied_by } => {
-                (implied_by == Some(model)).then(|| checker(initial.clone()))
+        let mut checkers: Vec<Box<dyn Checker>> = Vec::new();
+        for other in catalog::declarations() {
+            if let Property::Workload { check, implied_by } = other.property
+                && implied_by == Some(model)
+            {
+                checkers.push(Box::new(WorkloadChecker {
+                    model: other,
+                    check,
+                    initial: initial.clone(),
+                }));
             }
-            Property::Linearizable { .. } | Property::Isolation(_) => None,
-        });
-        let mut checkers: Vec<Box<dyn Checker>> = implied.collect();
+        }
         checkers.push(match model.property {
             Property::Linearizable { start, .. } => {
                 initial.values().into_iter().try_for_each(|value| start(value).map(drop))?;
                 Box::new(FromInitial { model, start, initial })
             }
             Property::Isolation(data) => Box::new(Isolation { initial, ..Isolation::of(data) }),
-            Property::Workload { checker, .. } => checker(initial),
+            Property::Workload { check, .. } => Box::new(WorkloadChecker { model, check, initial }),
         });
         if let Time::Durations(checker) = model.time {
             checkers.push(checker());
@@ -81,15 +88,6 @@ impl<'a> CheckConfig<'a> {
         }
         let config = command_checkers(history).into_iter().fold(config, CheckConfig::with);
         RecordedCheck::all_in(history).fold(config, CheckConfig::with)
-    }
-
-    /// Removes the checkers of internal state for whose observations `is_hidden` returns `true`.
-    pub(super) fn without_internal_checkers(
-        mut self,
-        is_hidden: impl Fn(fn(&Observation) -> bool) -> bool,
-    ) -> CheckConfig<'a> {
-        self.checkers.retain(|checker| !inside_of(checker.name()).is_some_and(&is_hidden));
-        self
     }
 
     /// Adds `checker`.
@@ -125,28 +123,33 @@ impl<'a> CheckConfig<'a> {
     /// # Errors
     /// Fails if a checker cannot interpret the history.
     pub fn check(&self, history: &History) -> Result<Verdict, CheckError> {
-        let _notation = history.notation().enter();
-        let mut checks = Vec::with_capacity(self.checkers.len());
-        for checker in &self.checkers {
-            let outcome = catch_unwind(AssertUnwindSafe(|| checker.check(history, &self.context)));
-            checks.push(match outcome {
-                Ok(verdict) => verdict?,
-                Err(panic) => CheckVerdict::new(
-                    checker.name(),
-                    Validity::Unknown(UnknownKind::Limit),
-                    bug_report(&*panic),
-                    Vec::new(),
-                ),
-            });
-        }
-        Ok(Verdict::of(checks))
+        run_checkers(&self.checkers, history, &self.context)
     }
+}
+
+/// Like [`CheckConfig::check`], for checkers that may be shared.
+pub(super) fn run_checkers(
+    checkers: &[impl Deref<Target = dyn Checker>],
+    history: &History,
+    context: &Context<'_>,
+) -> Result<Verdict, CheckError> {
+    let _notation = history.notation().enter();
+    let mut checks = Vec::new();
+    for checker in checkers {
+        checks.push(match catch_unwind(AssertUnwindSafe(|| checker.check(history, context))) {
+            Ok(verdict) => verdict?,
+            Err(panic) => {
+                let doubt = Some((UnknownKind::Limit, bug_report(&*panic)));
+                CheckVerdict::unknown_if(checker.name(), doubt)
+            }
+        });
+    }
+    Ok(Verdict::of(checks))
 }
 
 /// Returns a test for the observations that `checker` needs, if it checks internal state that only
 /// some systems expose.
-#[must_use]
-pub fn inside_of(checker: &str) -> Option<fn(&Observation) -> bool> {
+pub(super) fn inside_of(checker: &str) -> Option<fn(&Observation) -> bool> {
     let inputs: [(&str, fn(&Observation) -> bool); 3] = [
         (ONE_LEADER_PER_TERM.name(), |seen| matches!(seen, Observation::Leader { .. })),
         (REPLICAS_AGREE.name(), |seen| matches!(seen, Observation::Digest { .. })),
@@ -158,6 +161,7 @@ pub fn inside_of(checker: &str) -> Option<fn(&Observation) -> bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::verdict::Validity;
 
     struct Panics;
 

@@ -14,7 +14,6 @@ pub mod rewrite;
 mod scope;
 mod vacuity;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use labrys_history::{Event, History, Process};
@@ -23,12 +22,14 @@ use crate::builtin::declaration::{Declaration, Mode};
 use crate::run::coverage;
 use crate::run::invariants::{Available, add_command_scope, has_commands};
 use crate::run::statistics::Statistics;
-use crate::types::checker::{CheckError, Checker, Context};
+use crate::types::checker::{CheckError, Context};
 use crate::types::initial::Initial;
 use crate::types::observer::observations;
 use crate::types::spec::{Availability, CheckSpec};
 use crate::types::verdict::{CheckVerdict, Reading, UnknownKind, Validity, Verdict};
-pub use config::{CheckConfig, inside_of};
+pub use config::CheckConfig;
+use config::{inside_of, run_checkers};
+use question::Judge;
 pub use question::{
     Property, Question, consistency_names, fields_of, is_path, keys_in_argument, model_names,
     models_with_field,
@@ -74,8 +75,7 @@ impl Question {
         } else {
             Ok(Vec::new())
         };
-        let others = other_checkers(history, spec, self.model());
-        let others = || CheckConfig { context: *context, ..others }.check(history);
+        let others = || check_others(history, spec, self.model(), context);
         let (mut checks, others) = match judged {
             // The failure of a user's checker must not hide a crash.
             Err(CheckError::Program(reason)) => match others()? {
@@ -126,8 +126,12 @@ impl Question {
                 unique across files, or choose another --consistency or --model";
             return unknown(COMPLETE_INPUT, UnknownKind::Incomplete, reason);
         }
-        let verdict =
-            CheckConfig { context: *context, ..self.checkers(initial)? }.check(history)?;
+        let verdict = match self.judge {
+            Judge::Own(_, ref own) => run_checkers(own, history, context)?,
+            Judge::BuiltIn(model, property) => {
+                run_checkers(&self.checkers(model, property, initial)?, history, context)?
+            }
+        };
         if *initial == Initial::Unknown
             && verdict.validity == Validity::Invalid
             && self.may_rewrite_initial_value(history)?
@@ -156,28 +160,15 @@ fn check_without_clients(
     spec: &CheckSpec,
     context: &Context<'_>,
 ) -> Result<Verdict, CheckError> {
-    let checkers =
-        other_checkers(history, &CheckSpec { allow_vacuous: true, ..spec.clone() }, None);
-    let verdict = CheckConfig { context: *context, ..checkers }.check(history)?;
-    let not_checked: Vec<_> = (!has_commands(history))
-        .then(|| "consistency, because the run had no clients".to_owned())
-        .into_iter()
-        .collect();
-    let mut verdict = Verdict { spec: spec.clone(), not_checked, ..verdict };
+    let lenient = CheckSpec { allow_vacuous: true, ..spec.clone() };
+    let mut verdict = check_others(history, &lenient, None, context)?;
+    verdict.spec = spec.clone();
+    if !has_commands(history) {
+        verdict.not_checked.push("consistency, because the run had no clients".to_owned());
+    }
     add_command_scope(&mut verdict, history);
     coverage::add_to(&mut verdict, history, &[], context);
     Ok(verdict)
-}
-
-/// Returns the names of the checkers that judge the operations of a run.
-///
-/// # Errors
-/// Fails if there is no such model or level.
-pub fn checker_names(spec: &CheckSpec) -> Result<Vec<String>, CheckError> {
-    let history = History::default();
-    let question = Question { is_run: true, ..Question::of(&history, spec, &[])? };
-    let config = question.checkers(&question.initial(&history, spec.initial.as_deref())?)?;
-    Ok(config.checkers.iter().map(|checker| checker.name().to_owned()).collect())
 }
 
 /// Returns whether the harness or the simulator recorded `history`.
@@ -190,24 +181,25 @@ fn has_operations(history: &History) -> bool {
     history.events().iter().any(|event| event.process.is_client())
 }
 
-/// Returns the checkers of what is not the model's property.
-fn other_checkers<'a>(
+/// Checks what is not the model's property.
+fn check_others(
     history: &History,
     spec: &CheckSpec,
     model: Option<&Declaration>,
-) -> CheckConfig<'a> {
+    context: &Context<'_>,
+) -> Result<Verdict, CheckError> {
     let mut config = CheckConfig::default();
     if !spec.allow_vacuous && !coverage::applies_to(history) {
         config = config.with(Statistics);
     }
     if history.named(Process::OBSERVER).next().is_some() {
-        // A checker whose observations are absent would pass vacuously.
-        config = config.with_run_checkers(history).without_internal_checkers(|is_input| {
-            !observations(history).any(|(_, seen)| is_input(&seen))
+        let is_black_box = spec.run.as_ref().is_some_and(|run| run.is_black_box);
+        config = config.with_run_checkers(history);
+        config.checkers.retain(|checker| {
+            let Some(is_input) = inside_of(checker.name()) else { return true };
+            // A checker whose observations are absent would pass vacuously.
+            !is_black_box && observations(history).any(|(_, seen)| is_input(&seen))
         });
-    }
-    if spec.run.as_ref().is_some_and(|run| run.is_black_box) {
-        config = config.without_internal_checkers(|_| true);
     }
     let functions = model.map_or(&[][..], |model| model.functions).iter();
     let conditional = functions.filter(|function| function.mode == Mode::Conditional);
@@ -215,7 +207,10 @@ fn other_checkers<'a>(
         conditional: conditional.flat_map(|function| function.names).copied().collect(),
         ..Available::from(spec.availability)
     };
-    if limits.is_limited() { config.with(limits) } else { config }
+    if limits.is_limited() {
+        config = config.with(limits);
+    }
+    run_checkers(&config.checkers, history, context)
 }
 
 /// A duration of zero, or a percentage that every history meets, disables that limit.
@@ -239,22 +234,4 @@ impl From<Availability> for Available {
 
 fn usage<T>(message: impl Into<String>) -> Result<T, CheckError> {
     Err(CheckError::Usage(message.into()))
-}
-
-impl Checker for Arc<dyn Checker> {
-    fn name(&self) -> &str {
-        (**self).name()
-    }
-
-    fn skips_failed_operations(&self) -> bool {
-        (**self).skips_failed_operations()
-    }
-
-    fn shows_update(&self, history: &History, context: &Context<'_>) -> Option<bool> {
-        (**self).shows_update(history, context)
-    }
-
-    fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
-        (**self).check(history, context)
-    }
 }

@@ -182,10 +182,7 @@ impl Question {
             Some(Property::Linearizable)
                 if is(ModelId::ReentrantMutex) || is(ModelId::FencedLock) =>
             {
-                history
-                    .operations()
-                    .iter()
-                    .any(|operation| operation.value().get("client").is_none())
+                history.each_operation().any(|operation| operation.value().get("client").is_none())
             }
             Some(Property::Linearizable | Property::Workload) => {
                 is(ModelId::SessionRegister) || is(ModelId::Kafka)
@@ -291,33 +288,33 @@ impl Question {
         Ok(Initial::Value(Value::map(entries.to_vec())))
     }
 
-    /// Returns the checkers that judge the clients' operations.
-    pub(super) fn checkers<'a>(&self, initial: &Initial) -> Result<CheckConfig<'a>, CheckError> {
-        let config = CheckConfig::default();
-        let model = match self.judge {
-            Judge::Own(_, ref own) => {
-                return Ok(own.iter().cloned().fold(config, CheckConfig::with));
+    /// Returns the checkers that judge the clients' operations with a built-in model.
+    pub(super) fn checkers(
+        &self,
+        model: &'static Declaration,
+        property: Property,
+        initial: &Initial,
+    ) -> Result<Vec<Box<dyn Checker>>, CheckError> {
+        match property {
+            Property::Isolation(..) => return Ok(vec![Box::new(self.isolation(initial))]),
+            Property::Sessions(guarantee) => {
+                return Ok(vec![Box::new(Sessions { model, initial: initial.clone(), guarantee })]);
             }
-            Judge::BuiltIn(_, Property::Isolation(..)) => {
-                return Ok(config.with(self.isolation(initial)));
-            }
-            Judge::BuiltIn(model, Property::Sessions(guarantee)) => {
-                return Ok(config.with(Sessions { model, initial: initial.clone(), guarantee }));
-            }
-            Judge::BuiltIn(model, Property::Linearizable | Property::Workload) => model,
-        };
-        let mut config = CheckConfig::of_model(model, initial.clone())
-            .or_else(|error| usage(format!("--initial: {error}")))?;
+            Property::Linearizable | Property::Workload => {}
+        }
+        let mut checkers = CheckConfig::of_model(model, initial.clone())
+            .or_else(|error| usage(format!("--initial: {error}")))?
+            .checkers;
         if self.are_transactions && model.has_transactions() {
-            let search = config.checkers.remove(0);
-            config.checkers.insert(0, Box::new(AnomaliesFirst::new(initial.clone(), search)));
+            let search = checkers.remove(0);
+            checkers.insert(0, Box::new(AnomaliesFirst::new(initial.clone(), search)));
         }
         if self.is_run
             && let Time::DurationsInRuns { checker, .. } = model.time
         {
-            config.checkers.push(checker());
+            checkers.push(checker());
         }
-        Ok(config)
+        Ok(checkers)
     }
 
     /// Returns the isolation checker for this question. If the property is not an isolation level,
@@ -437,7 +434,7 @@ fn matching<'h>(
 }
 
 fn map_of(entries: BTreeMap<Value, Value>) -> Value {
-    Value::map(entries.into_iter().collect::<Vec<_>>())
+    Value::Map(entries.into_iter().collect())
 }
 
 /// Returns the keys that an operation on a map names in its argument.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use labrys_history::{Completion, EventKind, FOUND, Format, History, Outcome, Value, code};
+use labrys_history::{EventKind, FOUND, Format, History, Outcome, Value, code};
 
 use super::{CheckSpec, Question, models_with_field};
 use crate::builtin::catalog::ModelId;
@@ -177,9 +177,7 @@ fn echoed_amounts(history: &History, model: &Declaration) -> Option<String> {
         return None;
     }
     let echo = history.each_operation().find(|operation| {
-        let Completion::Ok { value, .. } = operation.completion() else { return false };
-        !value.is_nil()
-            && value == operation.value()
+        operation.result().is_some_and(|result| !result.is_nil() && result == operation.value())
             && model
                 .function(operation.f())
                 .is_some_and(|function| function.result != Returns::Value)

@@ -95,7 +95,7 @@ fn reads_after_update(history: &History, model: &Declaration, initial: &Initial)
         let mut updated_at = None;
         let mut read_at = None;
         for operation in operations {
-            let Completion::Ok { value, .. } = operation.completion() else { continue };
+            let Some(value) = operation.result() else { continue };
             let Some(function) = model.function(operation.f()) else { continue };
             let (updates, reads) = match function.mode {
                 Mode::Unrelated => (false, false),

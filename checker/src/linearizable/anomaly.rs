@@ -33,13 +33,11 @@ pub(super) fn name(
     let ended_at = offending.completed?.at;
     let earlier =
         intervals.iter().filter(|other| other.invoked_at <= ended_at).filter_map(|other| {
-            let precedes =
-                other.completed.is_some_and(|completed| completed.at < offending.invoked_at);
             Some(Earlier {
                 role: model.role(&other.call)?,
-                precedes,
+                precedes: other.precedes(offending),
                 invoked_at: other.invoked_at,
-                completed_at: other.completed.map(|completed| completed.at),
+                completed_at: other.completed_at(),
             })
         });
     Some(match model.role(&offending.call)? {
@@ -158,10 +156,10 @@ pub(super) fn of_passed(
 ) -> Anomaly {
     let role = |position: u32| model.role(&intervals[position as usize].call);
     let roles = || intervals.iter().filter_map(|other| Some((other, model.role(&other.call)?)));
-    let ended_at = intervals[removal as usize].completed.map(|completed| completed.at);
+    let ended_at = intervals[removal as usize].completed_at();
     let is_lost = |&insert: &u32| {
         let Some(Role::Insert(value)) = role(insert) else { return false };
-        let inserted_at = intervals[insert as usize].completed.map(|completed| completed.at);
+        let inserted_at = intervals[insert as usize].completed_at();
         let older: FxHashSet<&Value> = roles()
             .filter(|(other, _)| Some(other.invoked_at) <= inserted_at)
             .filter_map(|(_, role)| if let Role::Insert(value) = role { Some(value) } else { None })
@@ -172,7 +170,7 @@ pub(super) fn of_passed(
         };
         let later =
             roles().filter(|(other, role)| Some(other.invoked_at) > ended_at && passes(role));
-        let Some(passed_at) = later.filter_map(|(other, _)| Some(other.completed?.at)).min() else {
+        let Some(passed_at) = later.filter_map(|(other, _)| other.completed_at()).min() else {
             return false;
         };
         // A removal that timed out may have taken it.

@@ -115,11 +115,10 @@ impl<'c> Writes<'c> {
             for change in changes {
                 let value =
                     if let Effect::Wrote(value) = change.effect { Some(value) } else { None };
-                let completed_at = interval.completed.map(|completed| completed.at);
                 let write = Write {
                     position,
                     invoked_at: interval.invoked_at,
-                    completed_at,
+                    completed_at: interval.completed_at(),
                     value,
                     expected: None,
                 };
@@ -162,11 +161,8 @@ impl<'c> Writes<'c> {
 
     /// Returns whether an operation that completed after `observer` found some value in `key`.
     pub fn is_found_later(&self, observer: u32, key: &Value) -> bool {
-        let end = |interval: &Interval<Call>| interval.completed.map(|completed| completed.at);
-        let later = self
-            .intervals
-            .iter()
-            .filter(|other| end(other) > end(&self.intervals[observer as usize]));
+        let ended_at = self.intervals[observer as usize].completed_at();
+        let later = self.intervals.iter().filter(|other| other.completed_at() > ended_at);
         later.flat_map(|other| self.model.accesses(&other.call)).any(|access| {
             self.work.set(self.work.get() + 1);
             access.effect == Effect::FoundAny && access.keys.contains(key)

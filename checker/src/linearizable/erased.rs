@@ -186,9 +186,9 @@ impl<M: Model> AnyCalls for Typed<'_, M> {
 
 /// The operations of a partition: intervals and calls in parallel lists.
 pub(crate) struct Operations<'m> {
-    model: &'m dyn AnyModel,
+    pub model: &'m dyn AnyModel,
     pub intervals: Vec<Interval<()>>,
-    calls: Box<dyn AnyCalls + 'm>,
+    pub calls: Box<dyn AnyCalls + 'm>,
 }
 
 impl<'m> Operations<'m> {
@@ -223,20 +223,6 @@ impl<'m> Operations<'m> {
     /// Returns the IDs of the operations at `positions`.
     pub fn names(&self, positions: &[u32]) -> Vec<u64> {
         positions.iter().map(|&position| self.intervals[position as usize].operation).collect()
-    }
-
-    /// See [`AnyCalls::replay`].
-    pub fn replay(&self, order: &[u32], pace: &mut Pace<'_>) -> Result<Replayed, Exhausted> {
-        self.calls.replay(order, pace)
-    }
-
-    pub fn class(&self) -> Option<Class> {
-        self.model.class()
-    }
-
-    /// See [`Model::is_pure`].
-    pub fn is_pure(&self, position: u32) -> bool {
-        self.calls.is_pure(position)
     }
 
     /// Returns the operations with their roles, as input for the polynomial algorithms.

@@ -49,28 +49,24 @@ pub(crate) fn explain(
     meter: &Meter<'_>,
 ) -> NonLinearizable {
     let Impasse { blocked, order, witness, cut_short } = impasse;
-    let ending = Ending::of(intervals, blocked);
+    let prefix = Prefix {
+        order: order.as_ref().map(|order| &*order.positions),
+        witness: witness.as_ref(),
+        ..Prefix::of(model, intervals, blocked, meter)
+    };
+    let ending = prefix.ending;
     let mut evidence = NonLinearizable { cut_short, ..unexplained(&ending) };
-    let call = &intervals[blocked as usize].call;
+    let call = prefix.call(blocked);
     let blocked_call = catch_unwind(AssertUnwindSafe(|| model.describe_call(call)));
     let blocked_call = blocked_call.unwrap_or_else(|_| "its result".to_owned());
     let anomaly =
         catch_unwind(AssertUnwindSafe(|| anomaly::name(&model, intervals, blocked))).ok().flatten();
     // The counterexample comes first, because it matters most if time is short.
-    let prefix = Prefix {
-        model,
-        intervals,
-        ending,
-        order: order.as_ref().map(|order| &*order.positions),
-        witness: witness.as_ref(),
-        meter,
-    };
     let found = guarded(ExplanationPart::MinimalHistory, &mut evidence.cut_short, || {
         counterexample(&prefix, anomaly)
     });
-    let explainer = Explainer { model, intervals, ending, blocked_call: &blocked_call };
-    let by_model =
-        order.as_ref().and_then(|order| explainer.add_orders(order, &mut evidence, meter));
+    let explainer = Explainer { model, intervals, ending, blocked_call: &blocked_call, meter };
+    let by_model = order.as_ref().and_then(|order| explainer.add_orders(order, &mut evidence));
     let own = evidence.candidates.iter().find(|candidate| candidate.operation == ending.operation);
     let in_history = own.map(|own| own.reason.as_str());
     let (minimal, shown) = found.unzip();
@@ -117,7 +113,7 @@ pub(super) fn explain_bad_read(
 
 /// Returns evidence that only says where the violation is.
 pub(super) fn location(operations: &Operations<'_>, blocked: u32) -> NonLinearizable {
-    let ending = Ending::of(&operations.erased().1, blocked);
+    let ending = Ending::of(&operations.intervals, blocked);
     let headline = format!("no order explains the result of #{}", ending.operation);
     let what = format!("{}: {headline}.", Anomaly::ImpossibleResult.title());
     NonLinearizable { headline, what, named: vec![ending.operation], ..unexplained(&ending) }
@@ -225,14 +221,7 @@ pub(super) fn blame_failed_write(
     let bad_read =
         Writes::of(&model, &intervals[..first_attempt]).bad_reads(blocked).find(is_unwritten);
     let meter = &Meter::new(Budget::unlimited());
-    let prefix = Prefix {
-        model,
-        intervals: &intervals,
-        ending: Ending::of(&intervals, blocked),
-        order: None,
-        witness: None,
-        meter,
-    };
+    let prefix = Prefix::of(model, &intervals, blocked, meter);
     let mut attempts = (first_attempt as u32..intervals.len() as u32).rev();
     let reason = match &bad_read {
         Some(bad_read) => {
@@ -284,8 +273,7 @@ impl Ending {
 
     /// Returns whether an operation completes before the end of the prefix.
     pub fn completes_within<C>(&self, interval: &Interval<C>) -> bool {
-        let end = (self.completed.at, self.completed.index);
-        interval.completed.is_some_and(|completed| (completed.at, completed.index) < end)
+        interval.completed.is_some_and(|completed| completed < self.completed)
     }
 
     /// Returns whether an operation is invoked within the prefix.
@@ -311,10 +299,7 @@ impl Ending {
         let pending = (0..intervals.len() as u32).filter(is_pending);
         let (mut completing, mut crashed): (Vec<u32>, Vec<u32>) =
             pending.partition(|&position| intervals[position as usize].completed.is_some());
-        sort_by_numbers(&mut completing, |&position| {
-            let completed = intervals[position as usize].completed;
-            completed.map_or((0, 0), |completed| (completed.at, completed.index))
-        });
+        completing.shared_sort_by_key(|&position| intervals[position as usize].completed);
         sort_by_numbers(&mut crashed, |&position| {
             let interval = &intervals[position as usize];
             (interval.invoked_at, interval.operation)
@@ -350,35 +335,31 @@ pub(crate) struct Explainer<'t> {
     pub ending: Ending,
     /// Description of the call that cannot be linearized.
     pub blocked_call: &'t str,
+    pub meter: &'t Meter<'t>,
 }
 
 impl Explainer<'_> {
     /// Adds the longest linearization and the surviving configurations to `evidence`. Returns the
     /// model's own name for the anomaly, if it has one.
-    fn add_orders(
-        &self,
-        order: &Order,
-        evidence: &mut NonLinearizable,
-        meter: &Meter<'_>,
-    ) -> Option<Anomaly> {
+    fn add_orders(&self, order: &Order, evidence: &mut NonLinearizable) -> Option<Anomaly> {
         let explained =
             guarded(ExplanationPart::LongestLinearization, &mut evidence.cut_short, || {
-                self.explain_order(order, meter).map_err(|why| why.to_string())
+                self.explain_order(order).map_err(|why| why.to_string())
             });
         let Explained { steps, omitted, state, anomaly, candidates, own, states } = explained?;
         (evidence.longest_linearization, evidence.omitted_steps) = (steps, omitted);
         (evidence.state, evidence.candidates) = (state, candidates);
         let surviving =
             guarded(ExplanationPart::SurvivingConfigurations, &mut evidence.cut_short, || {
-                surviving::surviving(self, &order.positions, own.clone(), states, meter)
+                surviving::surviving(self, &order.positions, own.clone(), states)
             });
         evidence.surviving = surviving
             .unwrap_or_else(|| Surviving { configurations: vec![own], ..Surviving::default() });
         anomaly
     }
 
-    fn explain_order(&self, order: &Order, meter: &Meter<'_>) -> Result<Explained, Exhausted> {
-        let Explainer { model, intervals, ending, .. } = *self;
+    fn explain_order(&self, order: &Order) -> Result<Explained, Exhausted> {
+        let Explainer { model, intervals, ending, meter, .. } = *self;
         let cuts = surviving::cuts(intervals, &ending, &order.positions);
         let mut replay = Replay::new(model, intervals, meter);
         let mut states = Vec::with_capacity(cuts.len());
@@ -426,9 +407,10 @@ impl Explainer<'_> {
     ) -> Result<Vec<Candidate>, Exhausted> {
         let candidate = |interval: &&Interval<Call>| {
             pace.step()?;
-            let next = self.model.step(state, &interval.call);
-            let reason = next.map(|next| self.does_not_help(state, &next));
-            let reason = reason.unwrap_or_else(|| self.model.refusal(state, &interval.call));
+            let reason = match self.model.step(state, &interval.call) {
+                Some(next) => self.does_not_help(state, &next),
+                None => self.model.refusal(state, &interval.call),
+            };
             let description = self.model.describe_call(&interval.call);
             Ok(Candidate { operation: interval.operation, description, reason })
         };

@@ -129,7 +129,7 @@ fn domain_of_member(member: &Value, roles: &[Role<'_>]) -> Domain {
         Role::Members(values) => observation(values.binary_search(member).is_ok()),
         _ => vec![0, 1],
     });
-    Domain::of_table(2, next.collect())
+    Domain { states: 2, next: next.collect() }
 }
 
 /// Returns the first level at which a counter read is out of bounds. The lower bound is the sum of
@@ -162,7 +162,7 @@ fn furthest_total(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
             accumulate(&mut possibly[level], more);
             accumulate(&mut possibly[level], less);
         }
-        for entry in problem.arrivals[level]..problem.arrivals[level + 1] {
+        for entry in problem.arriving(level as u32) {
             arrived_at[entry as usize] = level;
             accumulate(&mut possibly[level], amount(call(entry)));
         }
@@ -196,8 +196,7 @@ fn furthest_removal(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
     let mut crashed = crashed.into_iter().peekable();
     let mut left: FxHashMap<&Value, i64> = FxHashMap::default();
     for (level, &completing) in (0_u32..).zip(&problem.completes) {
-        let arriving = problem.arrivals[level as usize]..problem.arrivals[level as usize + 1];
-        let arriving = arriving.map(|entry| problem.entries[entry as usize].call);
+        let arriving = problem.arriving(level).map(|entry| problem.entries[entry as usize].call);
         let crashed = std::iter::from_fn(|| {
             crashed.next_if(|&(arrival, _)| arrival <= level).map(|(_, call)| call)
         });

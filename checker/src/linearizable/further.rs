@@ -13,11 +13,12 @@ use labrys_history::Value;
 use labrys_search::budget::Meter;
 
 use super::bad_read::Writes;
-use super::erased::Operations;
-use super::explain::{Ending, explain_bad_read};
+use super::erased::{Call, Erased, Operations};
+use super::explain::explain_bad_read;
 use super::minimal::Prefix;
 use super::{Algorithm, Outcome, Turn, anomaly, answer, explained, reason};
 use crate::types::class::Role;
+use crate::types::interval::Interval;
 use crate::types::model::Model;
 use crate::types::verdict::{Anomaly, NonLinearizable};
 
@@ -46,14 +47,7 @@ pub(super) fn further(
         if meter.check_time().is_err() {
             return found;
         }
-        let prefix = Prefix {
-            model,
-            intervals: &intervals,
-            ending: Ending::of(&intervals, position),
-            order: None,
-            witness: None,
-            meter,
-        };
+        let prefix = Prefix::of(model, &intervals, position, meter);
         for bad_read in writes.bad_reads(position).take_while(|_| writes.work() < WORK_LIMIT) {
             wrong.insert(interval.operation);
             if seen.insert(reason::anomaly_of(&writes, position, &bad_read)) {
@@ -76,8 +70,8 @@ pub(super) fn further(
             !(wrong.contains(&interval.operation) && model.is_pure(&interval.call))
         });
         let rest = Operations::of(&model, rest.cloned());
-        let turn = Turn::of(STEPS);
-        let Outcome::NonLinearizable(impasse) = answer(&rest, Algorithm::Auto, meter, turn).outcome
+        let Outcome::NonLinearizable(impasse) =
+            answer(&rest, Algorithm::Auto, meter, Turn::of(STEPS)).outcome
         else {
             break;
         };
@@ -89,7 +83,7 @@ pub(super) fn further(
             }
         }
     }
-    found.extend(totals_out_of_bounds(operations, key, &mut seen, meter));
+    found.extend(totals_out_of_bounds(model, &intervals, key, &mut seen, meter));
     found
 }
 
@@ -97,22 +91,22 @@ pub(super) fn further(
 /// next anomaly. This tries the reads that are out of bounds in a new way, each alone with the
 /// updates.
 fn totals_out_of_bounds(
-    operations: &Operations<'_>,
+    model: Erased<'_>,
+    intervals: &[Interval<Call>],
     key: Option<&Value>,
     seen: &mut BTreeSet<Anomaly>,
     meter: &Meter<'_>,
 ) -> Vec<NonLinearizable> {
-    let (model, intervals) = operations.erased();
     let mut found = Vec::new();
     let mut searches = 0;
     let totals = (0..)
-        .zip(&intervals)
+        .zip(intervals)
         .filter(|(_, interval)| matches!(model.role(&interval.call), Some(Role::Total(_))));
     for (position, read) in totals.take(WORK_LIMIT / intervals.len().max(1)) {
         if searches == SEARCHES || meter.check_time().is_err() {
             break;
         }
-        if anomaly::name(&model, &intervals, position).is_none_or(|anomaly| seen.contains(&anomaly))
+        if anomaly::name(&model, intervals, position).is_none_or(|anomaly| seen.contains(&anomaly))
         {
             continue;
         }

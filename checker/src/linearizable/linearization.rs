@@ -35,7 +35,7 @@ pub(crate) fn verify(
 ) -> Result<(), Unverified> {
     let intervals = &operations.intervals;
     labrys_search::order::verify(intervals, order).map_err(Unverified::Wrong)?;
-    operations.replay(order, &mut Pace::new(meter))?.map_err(|(position, refusal)| {
+    operations.calls.replay(order, &mut Pace::new(meter))?.map_err(|(position, refusal)| {
         let name = intervals[position as usize].operation;
         Unverified::Wrong(format!("operation {name} is illegal in the linearization: {refusal}"))
     })

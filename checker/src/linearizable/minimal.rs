@@ -19,8 +19,6 @@
 //! check is inconclusive, the candidate is rejected. No counterexample is reported if the prefix
 //! exceeds [`OPERATIONS_LIMIT`], or if more than `MINIMAL_LIMIT` operations remain in the end.
 
-use std::cell::Cell;
-
 use labrys_history::Value;
 use labrys_search::budget::{Account, Exhausted, Meter};
 use labrys_search::counterexample::{self, Violation};
@@ -83,7 +81,19 @@ pub(super) struct Prefix<'p> {
     pub meter: &'p Meter<'p>,
 }
 
-impl Prefix<'_> {
+impl<'p> Prefix<'p> {
+    /// Returns the prefix that ends with the completion of `blocked`, without an order or a
+    /// witness.
+    pub fn of(
+        model: Erased<'p>,
+        intervals: &'p [Interval<Call>],
+        blocked: u32,
+        meter: &'p Meter<'p>,
+    ) -> Self {
+        let ending = Ending::of(intervals, blocked);
+        Prefix { model, intervals, ending, order: None, witness: None, meter }
+    }
+
     pub fn call(&self, position: u32) -> &Call {
         &self.intervals[position as usize].call
     }
@@ -104,14 +114,12 @@ impl Prefix<'_> {
             reduced => reduced,
         };
         let Prefix { model, intervals, ending, order, meter, .. } = *self;
-        let violation = order.map(|order| Violation {
-            machine: &model,
-            intervals,
-            order,
-            blocked: ending.blocked,
-        });
-        match violation.and_then(|violation| counterexample::find(violation, meter).ok().flatten())
-        {
+        let find = |order| {
+            let violation =
+                Violation { machine: &model, intervals, order, blocked: ending.blocked };
+            counterexample::find(violation, meter).ok().flatten()
+        };
+        match order.and_then(find) {
             Some(found) => {
                 Ok(Minimal { start: found.start, positions: found.positions, is_minimal: true })
             }
@@ -191,22 +199,22 @@ fn by_rules(whole: &Prefix<'_>) -> Result<Minimal, String> {
     }
     let weights: Vec<usize> = prefix.iter().map(|interval| weight(model, &interval.call)).collect();
     let (at_least, per_operation) = DECIDED_OPERATIONS;
-    let reduction = Reduction {
+    let mut reduction = Reduction {
         model,
         meter,
         bonds: Bonds::of(&removal, prefix.len()),
         prefix: &prefix,
-        operations_left: Cell::new(at_least + per_operation * weights.iter().sum::<usize>()),
+        operations_left: at_least + per_operation * weights.iter().sum::<usize>(),
         weights,
-        steps_left: Cell::new(STEPS),
-        is_exact: Cell::new(true),
-        exhausted: Cell::new(None),
+        steps_left: STEPS,
+        is_exact: true,
+        exhausted: None,
     };
-    let kept = reduction.reduce(reduction.guess(blocked as u32));
+    let guess = reduction.guess(blocked as u32);
+    let kept = reduction.reduce(guess);
     let is_found = kept.len() < prefix.len() || reduction.is_violation(&kept);
     if !is_found || kept.len() > MINIMAL_LIMIT {
-        let why =
-            reduction.exhausted.get().map(|exhausted| format!(": {exhausted}")).unwrap_or_default();
+        let why = reduction.exhausted.map(|exhausted| format!(": {exhausted}")).unwrap_or_default();
         return Err(format!("{} of {} operations are left{why}", kept.len(), prefix.len()));
     }
     let kept = reduction.without_irrelevant(&kept).unwrap_or(kept);
@@ -216,7 +224,7 @@ fn by_rules(whole: &Prefix<'_>) -> Result<Minimal, String> {
     Ok(Minimal {
         start: None,
         positions: positions.map(|(position, _)| position).collect(),
-        is_minimal: reduction.is_exact.get(),
+        is_minimal: reduction.is_exact,
     })
 }
 
@@ -294,74 +302,52 @@ fn weight(model: Erased<'_>, call: &Call) -> usize {
 pub(crate) struct Bonds {
     removable: Vec<bool>,
     /// The operations that must be dropped with each one.
-    dependents: Adjacency,
+    dependents: Vec<Vec<u32>>,
     /// The operations that must be kept with each one.
-    needs: Adjacency,
+    needs: Vec<Vec<u32>>,
 }
 
 impl Bonds {
     pub(crate) fn of(removal: &Removal, operations: usize) -> Bonds {
         assert_eq!(removal.removable.len(), operations, "the rules cover every operation");
-        Bonds {
-            removable: removal.removable.clone(),
-            dependents: Adjacency::of(operations, removal.bonds.iter().copied()),
-            needs: Adjacency::of(operations, removal.bonds.iter().map(|&(a, b)| (b, a))),
+        let mut dependents = vec![Vec::new(); operations];
+        let mut needs = vec![Vec::new(); operations];
+        for &(source, dependent) in &removal.bonds {
+            dependents[source as usize].push(dependent);
+            needs[dependent as usize].push(source);
         }
+        Bonds { removable: removal.removable.clone(), dependents, needs }
     }
 
     /// Marks the operations that must be dropped with `positions`. Returns `None` if one of them is
     /// not removable.
     pub(crate) fn removed_with(&self, positions: Vec<u32>) -> Option<Vec<bool>> {
-        let mut removed = vec![false; self.removable.len()];
-        for &position in &positions {
-            removed[position as usize] = true;
-        }
-        self.dependents.close(&mut removed, positions);
+        let removed = reachable(&self.dependents, positions);
         let are_removable =
             removed.iter().zip(&self.removable).all(|(removed, removable)| !removed || *removable);
         are_removable.then_some(removed)
     }
+
+    /// Returns `positions`, the operations that are not removable, and all that must be kept with
+    /// them, in ascending order.
+    fn kept_with(&self, positions: impl Iterator<Item = u32>) -> Vec<u32> {
+        let all = 0..self.removable.len() as u32;
+        let fixed = all.clone().filter(|&position| !self.removable[position as usize]);
+        let is_kept = reachable(&self.needs, fixed.chain(positions).collect());
+        all.filter(|&position| is_kept[position as usize]).collect()
+    }
 }
 
-/// A graph in compressed sparse row form.
-struct Adjacency {
-    starts: Vec<u32>,
-    targets: Vec<u32>,
-}
-
-impl Adjacency {
-    fn of(vertices: usize, edges: impl Iterator<Item = (u32, u32)> + Clone) -> Adjacency {
-        let mut starts = vec![0_u32; vertices + 1];
-        for (from, _) in edges.clone() {
-            starts[from as usize + 1] += 1;
-        }
-        for vertex in 0..vertices {
-            starts[vertex + 1] += starts[vertex];
-        }
-        let mut next = starts.clone();
-        let mut targets = vec![0; starts[vertices] as usize];
-        for (from, to) in edges {
-            targets[next[from as usize] as usize] = to;
-            next[from as usize] += 1;
-        }
-        Adjacency { starts, targets }
-    }
-
-    fn of_vertex(&self, vertex: u32) -> &[u32] {
-        &self.targets
-            [self.starts[vertex as usize] as usize..self.starts[vertex as usize + 1] as usize]
-    }
-
-    /// Marks everything reachable from `stack`.
-    fn close(&self, marked: &mut [bool], mut stack: Vec<u32>) {
-        while let Some(vertex) = stack.pop() {
-            for &target in self.of_vertex(vertex) {
-                if !std::mem::replace(&mut marked[target as usize], true) {
-                    stack.push(target);
-                }
-            }
+/// Marks the vertices on `stack`, and everything reachable from them.
+fn reachable(successors: &[Vec<u32>], mut stack: Vec<u32>) -> Vec<bool> {
+    let mut marked = vec![false; successors.len()];
+    while let Some(vertex) = stack.pop() {
+        if !std::mem::replace(&mut marked[vertex as usize], true) {
+            stack
+                .extend(successors[vertex as usize].iter().filter(|&&next| !marked[next as usize]));
         }
     }
+    marked
 }
 
 struct Reduction<'r> {
@@ -369,21 +355,21 @@ struct Reduction<'r> {
     meter: &'r Meter<'r>,
     prefix: &'r [Interval<Call>],
     bonds: Bonds,
-    operations_left: Cell<usize>,
+    operations_left: usize,
     /// The cost of checking each operation.
     weights: Vec<usize>,
-    steps_left: Cell<u64>,
+    steps_left: u64,
     /// Whether every candidate was decided.
-    is_exact: Cell<bool>,
+    is_exact: bool,
     /// The first limit that was reached.
-    exhausted: Cell<Option<Exhausted>>,
+    exhausted: Option<Exhausted>,
 }
 
 impl Reduction<'_> {
     /// Returns the sorted positions of a non-linearizable subset: `blocked`, the last operations to
     /// complete before it, and their dependencies. Tries growing numbers of operations, and falls
     /// back to the whole prefix.
-    fn guess(&self, blocked: u32) -> Vec<u32> {
+    fn guess(&mut self, blocked: u32) -> Vec<u32> {
         let mut by_completion: Vec<u32> = (0..self.prefix.len() as u32).collect();
         by_completion.retain(|&position| self.prefix[position as usize].completed.is_some());
         sort_by_numbers(&mut by_completion, |&position| {
@@ -392,12 +378,8 @@ impl Reduction<'_> {
         });
         let mut size = GUESS;
         while size < by_completion.len() {
-            let mut kept: Vec<bool> =
-                self.bonds.removable.iter().map(|removable| !removable).collect();
-            for &position in by_completion.iter().rev().take(size).chain([&blocked]) {
-                kept[position as usize] = true;
-            }
-            let kept = self.closed(kept, &self.bonds.needs);
+            let last = by_completion.iter().copied().rev().take(size);
+            let kept = self.bonds.kept_with(last.chain([blocked]));
             if kept.len() == self.prefix.len() {
                 break;
             }
@@ -412,7 +394,7 @@ impl Reduction<'_> {
     /// Drops the crashed operations that can never take effect, which the rules keep for the reads
     /// of their values. Returns `None` if other operations were kept in order to rule them out,
     /// because then they are part of the explanation.
-    fn without_irrelevant(&self, kept: &[u32]) -> Option<Vec<u32>> {
+    fn without_irrelevant(&mut self, kept: &[u32]) -> Option<Vec<u32>> {
         let part: Vec<Interval<Call>> =
             kept.iter().map(|&position| self.prefix[position as usize].clone()).collect();
         if part.len() > SMALL || part.iter().all(|interval| interval.completed.is_some()) {
@@ -424,21 +406,8 @@ impl Reduction<'_> {
         (rest.len() < kept.len() && self.reduce(rest.clone()) == rest).then_some(rest)
     }
 
-    /// Returns the marked positions and everything reachable from them.
-    fn closed(&self, mut marked: Vec<bool>, along: &Adjacency) -> Vec<u32> {
-        let stack =
-            (0..).zip(&marked).filter(|&(_, &is_marked)| is_marked).map(|(position, _)| position);
-        let stack: Vec<u32> = stack.collect();
-        along.close(&mut marked, stack);
-        (0..)
-            .zip(marked)
-            .filter(|&(_, is_marked)| is_marked)
-            .map(|(position, _)| position)
-            .collect()
-    }
-
     /// Drops operations from `kept` until no more can be dropped.
-    fn reduce(&self, mut kept: Vec<u32>) -> Vec<u32> {
+    fn reduce(&mut self, mut kept: Vec<u32>) -> Vec<u32> {
         let mut size = kept.len().div_ceil(2);
         loop {
             let before = kept.len();
@@ -464,7 +433,7 @@ impl Reduction<'_> {
 
     /// Returns `kept` without the operations at `range` and their dependents, if that is still
     /// non-linearizable.
-    fn without(&self, kept: &[u32], range: std::ops::Range<usize>) -> Option<Vec<u32>> {
+    fn without(&mut self, kept: &[u32], range: std::ops::Range<usize>) -> Option<Vec<u32>> {
         let is_removable = |position: &u32| self.bonds.removable[*position as usize];
         let removable: Vec<u32> = kept[range].iter().copied().filter(is_removable).collect();
         if removable.is_empty() {
@@ -477,18 +446,18 @@ impl Reduction<'_> {
     }
 
     /// Returns whether the operations at `positions` are certainly non-linearizable.
-    fn is_violation(&self, positions: &[u32]) -> bool {
+    fn is_violation(&mut self, positions: &[u32]) -> bool {
         if positions.is_empty() {
             return false;
         }
         let cost = positions.iter().map(|&position| self.weights[position as usize]).sum();
-        let Some(left) = self.operations_left.get().checked_sub(cost) else {
+        let Some(left) = self.operations_left.checked_sub(cost) else {
             return self.reject_undecided(None);
         };
-        self.operations_left.set(left);
+        self.operations_left = left;
         if let Err(exhausted) = self.meter.check_time() {
             // Stop trying further candidates.
-            self.operations_left.set(0);
+            self.operations_left = 0;
             return self.reject_undecided(Some(exhausted));
         }
         let part: Vec<Interval<Call>> =
@@ -501,22 +470,21 @@ impl Reduction<'_> {
     }
 
     /// Records an undecided candidate, and returns `false` to reject it.
-    fn reject_undecided(&self, exhausted: Option<Exhausted>) -> bool {
-        self.is_exact.set(false);
-        self.exhausted.set(self.exhausted.get().or(exhausted));
+    fn reject_undecided(&mut self, exhausted: Option<Exhausted>) -> bool {
+        self.is_exact = false;
+        self.exhausted = self.exhausted.or(exhausted);
         false
     }
 
-    fn is_violation_by_search(&self, part: &[Interval<Call>]) -> bool {
+    fn is_violation_by_search(&mut self, part: &[Interval<Call>]) -> bool {
         // Preprocessing costs one step for each operation.
-        let mut steps = self.steps_left.get().saturating_sub(part.len() as u64);
-        let answer = match steps {
+        self.steps_left = self.steps_left.saturating_sub(part.len() as u64);
+        let answer = match self.steps_left {
             0 => None,
-            _ => is_non_linearizable(self.model, part, self.meter, &mut steps),
+            _ => is_non_linearizable(self.model, part, self.meter, &mut self.steps_left),
         };
-        self.steps_left.set(steps);
         if answer.is_none() {
-            self.is_exact.set(false);
+            self.is_exact = false;
         }
         answer == Some(true)
     }

@@ -38,7 +38,9 @@ use std::collections::BTreeMap;
 
 use labrys_history::{History, Operation, Value};
 use labrys_search::budget::{Exhausted, Meter};
-use labrys_search::{breadth, compiled, crashed, frontier, path, problem, race, search, solve};
+use labrys_search::problem::Problem;
+use labrys_search::search::Found;
+use labrys_search::solve;
 
 pub use crate::types::checker::Algorithm;
 pub use crate::types::interval::{Completed, Interval, interval_of};
@@ -52,11 +54,9 @@ use crate::types::verdict::{
     CheckVerdict, CutShort, ExplanationPart, NonLinearizable, Validity, statistics,
 };
 use impasse::{Impasse, Order, with_allowance};
+pub(crate) use labrys_search::Turn;
 pub(crate) use parts::combine;
 use polynomial::Checked;
-use problem::Problem;
-pub(crate) use race::Turn;
-use search::Found;
 
 /// Default algorithm name in verdicts.
 const ALGORITHM: &str = "wgl";
@@ -210,18 +210,14 @@ pub(crate) fn answer(
     meter: &Meter<'_>,
     turn: Turn<'_>,
 ) -> AlgorithmResult {
-    let checked = match (algorithm, operations.class()) {
+    let checked = match (algorithm, operations.model.class()) {
         (Algorithm::Auto, Some(class)) => {
             polynomial::check_operations(&class, &operations.by_role(), meter)
         }
         _ => Ok(None),
     };
     let result = match checked {
-        Ok(Some(Checked { outcome: Err(impasse), algorithm, peak_bytes })) => {
-            let outcome = Err(located(operations, impasse, meter));
-            Ok(AlgorithmResult::of(operations, Checked { algorithm, outcome, peak_bytes }))
-        }
-        Ok(Some(checked)) => Ok(AlgorithmResult::of(operations, checked)),
+        Ok(Some(checked)) => Ok(AlgorithmResult::of(operations, checked, meter)),
         Ok(None) => search(operations, algorithm, meter, turn),
         Err(exhausted) => Err(exhausted),
     };
@@ -330,15 +326,15 @@ fn explained(
 
 impl AlgorithmResult {
     /// Converts the result of a polynomial algorithm.
-    fn of(operations: &Operations<'_>, checked: Checked) -> AlgorithmResult {
+    fn of(operations: &Operations<'_>, checked: Checked, meter: &Meter<'_>) -> AlgorithmResult {
         let intervals = &operations.intervals;
         let outcome = match checked.outcome {
             Ok(order) => Outcome::Linearizable(order),
-            Err(impasse) => Outcome::NonLinearizable(impasse),
+            Err(impasse) => Outcome::NonLinearizable(located(operations, impasse, meter)),
         };
         let completed = intervals.iter().filter(|interval| interval.completed.is_some()).count();
         let is_crashed = |&(position, interval): &(u32, &Interval<()>)| {
-            interval.completed.is_none() && !operations.is_pure(position)
+            interval.completed.is_none() && !operations.calls.is_pure(position)
         };
         let crashed = (0..).zip(intervals).filter(is_crashed);
         let statistics = statistics(vec![

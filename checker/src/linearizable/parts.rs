@@ -14,8 +14,9 @@ use super::explain::{blame_failed_write, location};
 use super::further::further;
 use super::impasse::with_allowance;
 use super::in_sequence::{self, InSequence, Touching};
-use super::race::Turn;
-use super::{ALGORITHM, AlgorithmResult, Linearizable, Outcome, answer, explained, linearization};
+use super::{
+    ALGORITHM, AlgorithmResult, Linearizable, Outcome, Turn, answer, explained, linearization,
+};
 use crate::support::json::to_json;
 use crate::types::checker::{Context, bug_report};
 use crate::types::model::ModelError;
@@ -61,8 +62,7 @@ fn split<'m>(
         let key = model.partition(&operation);
         let index = *index_of.entry(key).or_insert_with_key(|key| {
             let operations = Operations::on(model);
-            let touching = Vec::new();
-            parts.push(Part { key: key.clone(), operations, number: 0, touching });
+            parts.push(Part { key: key.clone(), operations, number: 0, touching: Vec::new() });
             parts.len() - 1
         });
         let Part { key, operations, number, touching } = &mut parts[index];
@@ -75,9 +75,7 @@ fn split<'m>(
         if operation.order_by() == OrderBy::Time {
             let before = last.insert((key.clone(), operation.process()), position);
             let touches = |&before: &u32| {
-                operations.intervals[before as usize]
-                    .completed
-                    .is_some_and(|end| end.at == invoked_at)
+                operations.intervals[before as usize].completed_at() == Some(invoked_at)
             };
             touching.extend(before.filter(touches).map(|before| (before, position)));
         }
@@ -123,30 +121,25 @@ pub(crate) fn combine(partitions: Vec<PartitionVerdict>, total: usize) -> CheckV
     let validity =
         partitions.iter().map(|partition| partition.validity).max().unwrap_or(Validity::Valid);
     let not_checked = total - partitions.len();
-    let reason = summarize(&partitions);
+    let reason = summarize(&partitions, validity);
     let numbers = vec![
         ("operations", partitions.iter().map(|p| p.operations).sum::<u64>().into()),
         ("partitions", total.into()),
         ("partitions-not-checked", not_checked.into()),
     ];
-    let not_checked: Vec<_> = (not_checked > 0)
-        .then(|| {
-            format!(
-                "{not_checked} of the keys, because checking stops at the first violation (to \
-                 continue: labrys check --all RUN_OR_FILE)"
-            )
-        })
-        .into_iter()
-        .collect();
-    let verdict = CheckVerdict::new(Linearizable::NAME, validity, reason, numbers);
-    CheckVerdict { partitions, not_checked, ..verdict }
+    let mut verdict = CheckVerdict::new(Linearizable::NAME, validity, reason, numbers);
+    if not_checked > 0 {
+        verdict.not_checked.push(format!(
+            "{not_checked} of the keys, because checking stops at the first violation (to \
+             continue: labrys check --all RUN_OR_FILE)"
+        ));
+    }
+    CheckVerdict { partitions, ..verdict }
 }
 
-/// Returns the reason of the first partition with the worst validity, followed by counts of the
-/// others.
-fn summarize(partitions: &[PartitionVerdict]) -> String {
-    let validity =
-        partitions.iter().map(|partition| partition.validity).max().unwrap_or(Validity::Valid);
+/// Returns the reason of the first partition with `validity`, which is the worst, followed by
+/// counts of the others.
+fn summarize(partitions: &[PartitionVerdict], validity: Validity) -> String {
     let mut worst = partitions.iter().filter(|partition| partition.validity == validity);
     let (Some(first), true) = (worst.next(), validity != Validity::Valid) else {
         return String::new();
@@ -211,7 +204,7 @@ pub(super) fn blame_failed_writes<'h>(
         }
         partition.reason = partition.evidence[0].summary();
     }
-    verdict.reason = summarize(&verdict.partitions);
+    verdict.reason = summarize(&verdict.partitions, verdict.validity);
 }
 
 impl Part<'_> {

@@ -48,7 +48,7 @@ impl Reason {
             .key
             .as_ref()
             .or(partition)
-            .map(|key| format!(" on key {}", brief(&key.to_string())))
+            .map(|key| format!(" on key {}", brief(key)))
             .unwrap_or_default();
         let mut text = format!("{}{on_key}: {}", self.anomaly.title(), self.text);
         // Later sentences only add what the counterexample shows too, unless they quote a model.
@@ -223,7 +223,7 @@ impl<'r> Replayed<'r> {
         };
         let [reader, first, second] =
             [ending.blocked, skipped, later].map(|position| intervals[position as usize].operation);
-        let [element, other] = [element, other].map(|value| brief(&value.to_string()));
+        let [element, other] = [element, other].map(brief);
         let headline = format!("#{reader} did not find {element}, which #{first} had added");
         let text = format!("{headline}, although it found {other}, which #{second} added later.");
         Some(Reason { anomaly, key: None, headline, text, named: vec![skipped, later] })
@@ -242,11 +242,7 @@ impl<'r> Replayed<'r> {
         let Prefix { model, intervals, ending, .. } = *self.prefix;
         let blocked = &intervals[ending.blocked as usize];
         let change = self.order[missed.rank];
-        let precedes = |position: u32| {
-            intervals[position as usize]
-                .completed
-                .is_some_and(|completed| completed.at < blocked.invoked_at)
-        };
+        let precedes = |position: u32| intervals[position as usize].precedes(blocked);
         let name = |position: u32| name(self.prefix, position);
         let mut named = vec![change];
         let next = self.order.get(missed.rank + 1).copied().filter(|&next| precedes(next));
@@ -292,7 +288,7 @@ pub(super) fn operation<C>(interval: &Interval<C>, description: String) -> Minim
         description,
         invoked_at: interval.invoked_at,
         completion: interval.completed.map(|completed| completed.index),
-        completed_at: interval.completed.map(|completed| completed.at),
+        completed_at: interval.completed_at(),
     }
 }
 
@@ -331,7 +327,7 @@ pub(super) fn of_claim(prefix: &Prefix<'_>, claim: &Claim) -> Reason {
     let Prefix { model, intervals, .. } = *prefix;
     let id = |position: u32| format!("#{}", intervals[position as usize].operation);
     let value = |position: u32| match model.role(prefix.call(position)) {
-        Some(Role::Insert(value) | Role::Remove(value)) => brief(&value.to_string()),
+        Some(Role::Insert(value) | Role::Remove(value)) => brief(value),
         _ => "nothing".to_owned(),
     };
     let got = format!("{} got {}", id(claim.culprit()), value(claim.culprit()));
@@ -424,7 +420,7 @@ pub(super) fn of_bad_read(
     let after = missed.map(|missed| {
         format!(
             " after {} ({}) had completed",
-            brief(&model.describe_call(prefix.call(missed))),
+            brief(model.describe_call(prefix.call(missed))),
             id(missed)
         )
     });
@@ -434,7 +430,7 @@ pub(super) fn of_bad_read(
     let mut instead = String::new();
     let mut only = String::new();
     if has_latest && let [latest, others @ ..] = &bad_read.possible[..] {
-        let latest = brief(&latest.to_string());
+        let latest = brief(latest);
         instead = format!(" instead of {latest}");
         if others.is_empty() {
             only = format!(" Only {latest} was possible.");
@@ -507,7 +503,7 @@ pub(super) fn of_failed_addition(prefix: &Prefix<'_>, first_failed: usize) -> Op
     }
     (first_failed as u32..prefix.intervals.len() as u32).find_map(|writer| {
         let value = unexplained.get(added(writer)?)?;
-        Some(of_failure(prefix, &brief(&value.to_string()), writer))
+        Some(of_failure(prefix, &brief(value), writer))
     })
 }
 
@@ -529,10 +525,8 @@ fn key_of(prefix: &Prefix<'_>, bad_read: &BadRead<'_>) -> Option<Value> {
 /// Formats what a bad read's operation found: a value, or the element of a set.
 fn seen(bad_read: &BadRead<'_>, is_set: bool) -> String {
     match bad_read.seen {
-        _ if is_set => brief(&bad_read.key.to_string()),
-        Effect::Found(value) | Effect::Expected(value) | Effect::Wrote(value) => {
-            brief(&value.to_string())
-        }
+        _ if is_set => brief(bad_read.key),
+        Effect::Found(value) | Effect::Expected(value) | Effect::Wrote(value) => brief(value),
         Effect::FoundAny | Effect::Changed => "the object".to_owned(),
     }
 }
@@ -553,10 +547,11 @@ fn label(operation: u64, call: &str) -> String {
 }
 
 /// Leaves out the middle of a long text.
-fn brief(text: &str) -> String {
+fn brief(text: impl ToString) -> String {
+    let text = text.to_string();
     let chars: Vec<char> = text.chars().collect();
     if chars.len() <= TEXT_LIMIT {
-        return text.to_owned();
+        return text;
     }
     chars[..TEXT_LIMIT / 2]
         .iter()

@@ -10,18 +10,14 @@
 
 use std::cmp::Reverse;
 
-use labrys_search::budget::{Account, Exhausted, Meter, Pace};
+use labrys_search::breadth::Breadth;
+use labrys_search::budget::{Account, Exhausted, Pace};
+use labrys_search::problem::Problem;
+use labrys_search::search::{Found, Taken};
 
-use super::breadth::Breadth;
-use super::compiled::Compiled;
-use super::crashed::CrashSets;
 use super::erased::{Call, State};
 use super::explain::{Ending, Explainer};
-use super::frontier::{self, Bits};
-use super::path::Paths;
-use super::problem::Problem;
-use super::search::{Found, Taken};
-use crate::types::interval::Interval;
+use crate::types::interval::{Completed, Interval};
 use crate::types::model::Model;
 use crate::types::verdict::{Configuration, Surviving};
 
@@ -43,20 +39,14 @@ const WIDTH: usize = 16;
 pub(crate) struct Cut {
     /// Number of operations of the known order before the cut.
     pub at: usize,
-    /// The time and event index of the first completion after the cut; `None` if the cut is at the
-    /// start of the history.
-    from: Option<(u64, u64)>,
+    /// The first completion after the cut; `None` if the cut is at the start of the history.
+    from: Option<Completed>,
 }
 
 /// Returns the cuts for all window sizes. O(n).
 pub(crate) fn cuts<C>(intervals: &[Interval<C>], ending: &Ending, order: &[u32]) -> Vec<Cut> {
-    let completion = |position: u32| {
-        intervals[position as usize].completed.map(|completed| (completed.at, completed.index))
-    };
-    let mut behind: Vec<(u64, u64)> = (0..intervals.len() as u32)
-        .filter(|&position| ending.completes_within(&intervals[position as usize]))
-        .filter_map(completion)
-        .collect();
+    let within = intervals.iter().filter(|interval| ending.completes_within(interval));
+    let mut behind: Vec<Completed> = within.filter_map(|interval| interval.completed).collect();
     let mut cuts = Vec::new();
     for window in WINDOWS {
         let Some(first) = behind.len().checked_sub(window) else {
@@ -66,8 +56,9 @@ pub(crate) fn cuts<C>(intervals: &[Interval<C>], ending: &Ending, order: &[u32])
             continue;
         };
         let (_, &mut from, _) = behind.select_nth_unstable(first);
-        let last =
-            order.iter().rposition(|&position| completion(position).is_some_and(|at| at < from));
+        let last = order.iter().rposition(|&position| {
+            intervals[position as usize].completed.is_some_and(|end| end < from)
+        });
         cuts.push(Cut { at: last.map_or(0, |last| last + 1), from: Some(from) });
     }
     cuts
@@ -80,11 +71,10 @@ pub(crate) fn surviving(
     order: &[u32],
     own: Configuration,
     cuts: Vec<(Cut, State)>,
-    meter: &Meter<'_>,
 ) -> Result<Surviving, String> {
     for (cut, state) in cuts {
         let window = Window::of(explainer, &order[..cut.at], cut, state);
-        if let Some(found) = window.search(explainer, meter).map_err(|why| why.to_string())? {
+        if let Some(found) = window.search(explainer).map_err(|why| why.to_string())? {
             return Ok(select(own, found));
         }
     }
@@ -96,11 +86,8 @@ type Known<T> = (Vec<T>, bool);
 
 fn select(own: Configuration, (mut configurations, is_all): Known<Configuration>) -> Surviving {
     configurations.retain(|other| *other != own);
-    configurations.sort_unstable_by(|one, other| {
-        let key = |of: &Configuration| Reverse(of.linearized.len());
-        let rest =
-            |of: &Configuration| (of.state.clone(), of.linearized.clone(), of.crashed.clone());
-        key(one).cmp(&key(other)).then_with(|| rest(one).cmp(&rest(other)))
+    configurations.sort_unstable_by_key(|of| {
+        (Reverse(of.linearized.len()), of.state.clone(), of.linearized.clone(), of.crashed.clone())
     });
     configurations.dedup();
     configurations.insert(0, own);
@@ -161,8 +148,7 @@ impl<'i> Window<'i> {
         let mut is_placed = vec![false; whole.len()];
         before.iter().for_each(|&position| is_placed[position as usize] = true);
         let completes_here = |interval: &Interval<Call>| {
-            let end = interval.completed.map(|completed| (completed.at, completed.index));
-            end.is_some_and(|end| cut.from.is_none_or(|from| end >= from))
+            interval.completed.is_some_and(|end| cut.from.is_none_or(|from| end >= from))
         };
         // A crashed operation that changes nothing constrains nothing.
         let matters = |interval: &Interval<Call>| {
@@ -196,19 +182,15 @@ impl<'i> Window<'i> {
     }
 
     /// Returns the surviving configurations, or `None` if that takes too many steps.
-    fn search(
-        &self,
-        explainer: &Explainer<'_>,
-        meter: &Meter<'_>,
-    ) -> Result<Option<Known<Configuration>>, Exhausted> {
-        let problem = Problem::new(&explainer.model, &self.intervals, meter)?;
+    fn search(&self, explainer: &Explainer<'_>) -> Result<Option<Known<Configuration>>, Exhausted> {
+        let problem = Problem::new(&explainer.model, &self.intervals, explainer.meter)?;
         let orders = match problem.slots {
-            0..=64 => self.orders::<1>(explainer, &problem, meter)?,
-            65..=512 => self.orders::<8>(explainer, &problem, meter)?,
+            0..=64 => self.orders::<1>(explainer, &problem)?,
+            65..=512 => self.orders::<8>(explainer, &problem)?,
             _ => None,
         };
         let Some((orders, is_all)) = orders else { return Ok(None) };
-        let mut pace = Pace::new(meter);
+        let mut pace = Pace::new(explainer.meter);
         let mut configurations = Vec::with_capacity(orders.len());
         for order in orders {
             configurations.extend(self.configuration(&problem, &order, explainer, &mut pace)?);
@@ -221,30 +203,20 @@ impl<'i> Window<'i> {
         &self,
         explainer: &Explainer<'_>,
         problem: &Problem,
-        meter: &Meter<'_>,
     ) -> Result<Option<Known<Vec<Taken>>>, Exhausted> {
-        let model = explainer.model;
-        let is_blocked = |&position: &u32| {
-            self.intervals[position as usize].operation == explainer.ending.operation
-        };
+        let Explainer { model, ending, meter, .. } = *explainer;
+        let is_blocked =
+            |&position: &u32| self.intervals[position as usize].operation == ending.operation;
         let blocked = problem
             .positions
             .iter()
             .position(is_blocked)
             .expect("the window contains the blocked operation");
         let goal = problem.entries[blocked].level;
-        let known: Bits<W> =
-            problem.slots_of(|position| self.done.binary_search(&position).is_ok());
-        let mut compiled = Compiled::new(&model, &problem.calls);
-        let state = compiled.intern(self.state.clone());
         let counted = vec![true; problem.groups.len()];
-        let mut search = Breadth::<W>::resumed(&model, problem, &counted, goal, compiled, meter)
-            .with_width(WIDTH);
-        let available = [0; W];
-        let used = CrashSets::EMPTY;
-        let path = Paths::ROOT;
-        let start = frontier::Configuration { done: known, available, state, used, path };
-        search.begin(vec![start], known, CrashSets::new());
+        let start = Some(self.state.clone());
+        let mut search = Breadth::<W>::new(&model, problem, &counted, start, Some(goal), meter);
+        search.resume(WIDTH, |position| self.done.binary_search(&position).is_ok());
         match search.run(STEPS, &mut Account::open(meter)) {
             Some(Found::Nothing { level, .. }) if level == goal => {
                 Ok(Some((search.orders(meter)?, search.is_complete())))

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use labrys_history::{Completion, EventKind, History, Operation, Value, is_lost_result};
+use labrys_history::{EventKind, History, Operation, Value, is_lost_result};
 use serde::Serialize;
 use serde_json::json;
 
@@ -41,13 +41,6 @@ fn functions<'h>(operations: &[Operation<'h>]) -> BTreeMap<&'h str, Counts> {
     functions
 }
 
-pub(super) fn error_of<'h>(operation: &Operation<'h>) -> Option<&'h Value> {
-    match operation.completion() {
-        Completion::Ok { .. } => None,
-        Completion::Fail { error, .. } | Completion::Info { error, .. } => error,
-    }
-}
-
 /// Lists the functions that never succeeded, each with its most frequent error.
 fn never_succeeded(
     functions: &BTreeMap<&str, Counts>,
@@ -64,7 +57,7 @@ fn never_succeeded(
 }
 
 fn client_bug(operations: &[Operation<'_>]) -> Option<String> {
-    let has_bug = |operation: &&Operation<'_>| error_of(operation).is_some_and(is_lost_result);
+    let has_bug = |operation: &&Operation<'_>| operation.error().is_some_and(is_lost_result);
     let lost: Vec<Operation<'_>> = operations.iter().filter(has_bug).copied().collect();
     (!lost.is_empty()).then(|| {
         format!(
@@ -79,7 +72,7 @@ fn client_bug(operations: &[Operation<'_>]) -> Option<String> {
 /// errors.
 fn most_frequent_error(operations: &[Operation<'_>]) -> String {
     let mut errors: Vec<String> =
-        operations.iter().filter_map(error_of).map(Value::to_string).collect();
+        operations.iter().filter_map(Operation::error).map(Value::to_string).collect();
     errors.sort_unstable();
     match errors.chunk_by(|a, b| a == b).max_by_key(|equal| equal.len()) {
         Some(most) => format!("; the most frequent error, {} times: {}", most.len(), most[0]),

@@ -23,8 +23,7 @@ pub trait Checker: Send + Sync {
 
     /// Returns whether a store that drops every update could not have given the results of
     /// `history`, or `None` if this checker has no model to ask.
-    fn shows_update(&self, history: &History, context: &Context<'_>) -> Option<bool> {
-        let _ = (history, context);
+    fn shows_update(&self, _history: &History, _context: &Context<'_>) -> Option<bool> {
         None
     }
 

@@ -1,6 +1,6 @@
 //! The interval of an operation, as a model interprets it.
 
-use labrys_history::{Completion, Operation};
+use labrys_history::Operation;
 pub use labrys_search::{Completed, Interval};
 
 use crate::types::model::{Model, ModelError};
@@ -20,7 +20,7 @@ pub fn interval_of<M: Model>(
 /// Returns the interval of `operation`. `is_completed` is whether the model says that the operation
 /// took effect; an `info` completion counts as crashed regardless.
 fn without_call(operation: &Operation, is_completed: bool) -> Interval<()> {
-    let is_completed = is_completed && !matches!(operation.completion(), Completion::Info { .. });
+    let is_completed = is_completed && !operation.is_unknown();
     let end = if is_completed {
         operation.completed_at().zip(operation.completion().index())
     } else {

@@ -62,6 +62,15 @@ impl<C> Meaning<C> {
             Meaning::Nothing => None,
         }
     }
+
+    /// Converts the call, and keeps whether it took effect.
+    pub(crate) fn map<D>(self, convert: impl FnOnce(C) -> D) -> Meaning<D> {
+        match self {
+            Meaning::Completed(call) => Meaning::Completed(convert(call)),
+            Meaning::Crashed(call) => Meaning::Crashed(convert(call)),
+            Meaning::Nothing => Meaning::Nothing,
+        }
+    }
 }
 
 /// A sequential specification.
@@ -81,11 +90,10 @@ pub trait Model: Send + Sync {
     /// Returns a copy of the model that is specialized for this history, e.g. with its partitions,
     /// or `None` if the model needs no preparation. Called once per history, before
     /// [`Model::meaning`].
-    fn prepared(&self, operations: &[Operation]) -> Option<Self>
+    fn prepared(&self, _operations: &[Operation]) -> Option<Self>
     where
         Self: Sized,
     {
-        let _ = operations;
         None
     }
 
@@ -104,8 +112,7 @@ pub trait Model: Send + Sync {
 
     /// Names what went wrong if `call` is illegal in `state`, where its [`Role`] and its accesses
     /// do not tell. Used only for explanations.
-    fn anomaly(&self, state: &Self::State, call: &Self::Call) -> Option<Anomaly> {
-        let _ = (state, call);
+    fn anomaly(&self, _state: &Self::State, _call: &Self::Call) -> Option<Anomaly> {
         None
     }
 
@@ -119,15 +126,13 @@ pub trait Model: Send + Sync {
     /// Returns whether `call`, which is illegal in `state`, is also illegal in every state that can
     /// be reached from `state` by applying calls of this history, each any number of times. For
     /// example, a grow-only counter never returns to a lower value. The search uses this to prune.
-    fn is_unreachable(&self, state: &Self::State, call: &Self::Call) -> bool {
-        let _ = (state, call);
+    fn is_unreachable(&self, _state: &Self::State, _call: &Self::Call) -> bool {
         false
     }
 
     /// Returns what the `crashed` call can mean to a `later` one, or `None` if that is not known.
     /// The search tries a crashed call only where it can matter, and never if nothing observes it.
-    fn influence(&self, crashed: &Self::Call, later: &Self::Call) -> Option<Influence> {
-        let _ = (crashed, later);
+    fn influence(&self, _crashed: &Self::Call, _later: &Self::Call) -> Option<Influence> {
         None
     }
 
@@ -145,28 +150,24 @@ pub trait Model: Send + Sync {
 
     /// Returns the meaning of `call` for the model's [`Class`], or `None` if the class has no such
     /// operation.
-    fn role<'c>(&'c self, call: &'c Self::Call) -> Option<Role<'c>> {
-        let _ = call;
+    fn role<'c>(&'c self, _call: &'c Self::Call) -> Option<Role<'c>> {
         None
     }
 
     /// Returns what `call` found in single keys, and what it did to them. A model that declares any
     /// access must declare every change of every call.
-    fn accesses<'c>(&'c self, call: &'c Self::Call) -> Vec<Access<'c>> {
-        let _ = call;
+    fn accesses<'c>(&'c self, _call: &'c Self::Call) -> Vec<Access<'c>> {
         Vec::new()
     }
 
     /// Returns the value that a key of [`Model::accesses`] holds initially.
-    fn initial_value(&self, key: &Value) -> &Value {
-        let _ = key;
+    fn initial_value(&self, _key: &Value) -> &Value {
         &Value::Nil
     }
 
     /// Estimates the heap memory of `state`, excluding memory shared with other states. The memory
     /// limit is only as accurate as this estimate.
-    fn heap_bytes(&self, state: &Self::State) -> usize {
-        let _ = state;
+    fn heap_bytes(&self, _state: &Self::State) -> usize {
         0
     }
 

@@ -257,7 +257,7 @@ impl Evidence {
     /// Creates the evidence of a violated invariant, without a key or context.
     #[must_use]
     pub fn broken(anomaly: Anomaly, what: String, events: Vec<u64>) -> Evidence {
-        Evidence::named(anomaly, None, what, events)
+        Evidence::Broken(Broken::new(anomaly, what, events))
     }
 
     /// Like [`Evidence::broken`], with the `name` that tells the violation from others of its kind.
@@ -267,16 +267,7 @@ impl Evidence {
         what: String,
         events: Vec<u64>,
     ) -> Evidence {
-        Evidence::Broken(Broken {
-            anomaly,
-            name,
-            is_named_by_user: false,
-            key: None,
-            what,
-            events,
-            context: Vec::new(),
-            follow: Vec::new(),
-        })
+        Evidence::Broken(Broken { name, ..Broken::new(anomaly, what, events) })
     }
 
     /// Returns the kind of the violation.
@@ -366,6 +357,22 @@ pub struct Broken {
     /// the violation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub follow: Vec<String>,
+}
+
+impl Broken {
+    /// Creates a violation without a name, a key or context.
+    pub(crate) fn new(anomaly: Anomaly, what: String, events: Vec<u64>) -> Broken {
+        Broken {
+            anomaly,
+            name: None,
+            is_named_by_user: false,
+            key: None,
+            what,
+            events,
+            context: Vec::new(),
+            follow: Vec::new(),
+        }
+    }
 }
 
 /// Formats the violation as `Lost write on key 3: …`.

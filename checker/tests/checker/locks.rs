@@ -1,9 +1,10 @@
 //! Tests `locks-exclude` on handwritten histories, and on random ones against a naive oracle.
 
-use labrys_checker::CheckConfig;
 use labrys_checker::models::LocksExclude;
+use labrys_checker::spec::RunSpec;
 use labrys_checker::verdict::Validity::{self, Invalid, Valid};
 use labrys_checker::verdict::{Broken, CheckVerdict, Evidence};
+use labrys_checker::{CheckConfig, CheckSpec, Context};
 use labrys_history::{Event, EventKind, History, Process, Value};
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
@@ -105,8 +106,11 @@ fn the_evidence_names_both_acquisitions_and_fenced_register_adds_the_checker() {
         panic!("{verdict:?}")
     };
     assert_eq!(events, &[0, 1, 2, 3]);
-    let spec = labrys_checker::CheckSpec::of_model("fenced-register");
-    assert_eq!(labrys_checker::checker_names(&spec).unwrap(), ["linearizable", "locks-exclude"]);
+    let run = Some(RunSpec::default());
+    let spec = CheckSpec { run, ..CheckSpec::of_model("fenced-register") };
+    let checks = labrys_checker::check(&twice, &spec, &Context::default()).unwrap().checks;
+    let names: Vec<&str> = checks.iter().map(|check| check.checker.as_str()).collect();
+    assert_eq!(names, ["linearizable", "locks-exclude", "statistics"]);
 }
 
 /// Simulates a linearizable lock that expires after `lifetime_per_mille` thousandths of its TTL.

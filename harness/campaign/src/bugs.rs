@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use labrys_catalog::bugs::{self, Bug};
 use labrys_catalog::system::find_programs;
+use labrys_catalog::{embedded, load};
 use labrys_checker::verdict::Validity;
 use labrys_config::TestOptions;
 use labrys_run::recorded::result::RunResult;
@@ -15,17 +16,13 @@ use crate::{Series, Tester};
 /// Returns the bugs of `system`, or only the one called `name`. By default, covers every built-in
 /// system except `textbook`.
 pub fn select(system: Option<&str>, name: Option<&str>) -> Result<Vec<Bug>> {
-    let systems: Vec<String> = match system {
-        Some(system) => vec![labrys_catalog::load::find(system)?.name],
-        None => labrys_catalog::embedded::names()
-            .into_iter()
-            .filter(|name| *name != bugs::TEXTBOOK)
-            .map(str::to_owned)
-            .collect(),
-    };
     let mut selected = Vec::new();
-    for system in systems {
-        selected.extend(bugs::of(&system)?);
+    if let Some(system) = system {
+        selected = bugs::of(&load::find(system)?.name)?;
+    } else {
+        for system in embedded::names().into_iter().filter(|name| *name != bugs::TEXTBOOK) {
+            selected.extend(bugs::of(system)?);
+        }
     }
     selected.retain(|bug| name.is_none_or(|name| name == bug.name));
     ensure!(!selected.is_empty(), "no such bug. `labrys system bugs --list` lists the bugs");
@@ -98,7 +95,7 @@ impl Attempt {
 fn check_installed(bug: &Bug) -> Result<(), String> {
     for is_control in [false, true] {
         let system = bug.options(is_control).system.unwrap_or_else(|| bug.system.clone());
-        let found = labrys_catalog::load::find(&system).map_err(|error| error.to_string())?;
+        let found = load::find(&system).map_err(|error| error.to_string())?;
         let command = found.description.install.as_deref().unwrap_or_default();
         find_programs(&found).map_err(|_| format!("{system} is not installed ({command})"))?;
     }

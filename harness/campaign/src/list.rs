@@ -24,15 +24,13 @@ pub fn write_list(
     let repeat = campaign.map(|file| repeat_command(options.testbed.unwrap_or_default(), file));
     let summary = |result: &RunResult| {
         let config = configure(options, Seed(result.seed)).ok().map(|(config, _)| config);
-        let length = if result.error.is_none() {
-            config.as_ref().map(|config| config.time_limit)
-        } else {
-            None
-        };
         let summary = RunSummary {
             seed: Some(result.seed),
             violations: violations::summarize(&result.violates),
-            duration_ms: length.map(|length| length.as_millis() as u64),
+            duration_ms: match (&config, &result.error) {
+                (Some(config), None) => Some(config.time_limit.as_millis() as u64),
+                _ => None,
+            },
             command: repeat
                 .as_ref()
                 .map(|command| format!("{command} --seed {}", result.seed))

@@ -1,7 +1,7 @@
 //! Which seeds to run, how many at a time, and when to stop.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::shard::Shard;
@@ -157,7 +157,7 @@ impl Series {
 
 /// Returns a seed that is short enough to retype.
 pub fn random_seed() -> Seed {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
     Seed(Seed(now.as_nanos() as u64).fork("fresh").0 >> 32)
 }
 

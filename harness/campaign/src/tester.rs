@@ -98,20 +98,15 @@ impl Tester {
             {
                 return Ok(result);
             }
-            let mut result = self.runner.run_configured(request, &config, deadline, listener)?;
+            let mut result = self.runner.run(request, &config, deadline, listener)?;
             result.has_not_started_on_real_nodes = real.is_some();
             doubt_later_points(&config, &mut result);
             match &request.options.violation {
                 Some(violation) if config.capabilities().replays => {
                     // Verifying a fix needs a complete sweep, so ignore this tester's limits.
-                    let whole = Tester {
-                        sweep: SweepLimits {
-                            shard: Shard::default(),
-                            deadline: None,
-                            ..self.sweep.clone()
-                        },
-                        ..self.clone()
-                    };
+                    let mut whole = self.clone();
+                    whole.sweep.shard = Shard::default();
+                    whole.sweep.deadline = None;
                     let perform = |request: &RunRequest, listener: Listener<'_>| {
                         whole.run_until(request, deadline, listener)
                     };
@@ -137,7 +132,7 @@ impl Tester {
         let request =
             RunRequest { options: config.to_options(), is_sandboxed: true, ..request.clone() };
         let directory = Mutex::new(None);
-        let called = self.runner.run_configured(&request, config, deadline, &|message| {
+        let called = self.runner.run(&request, config, deadline, &|message| {
             if let Message::Began(_, path) = &message {
                 *lock(&directory) = Some(path.clone());
             }
@@ -174,8 +169,10 @@ impl Tester {
         // points.
         let request = &request.clone().with_seed(seed.saturating_sub(self.sweep.shard.number - 1));
         let perform = |request: &RunRequest, listener: Listener<'_>| {
-            self.runner
-                .run(request, deadline, listener)
+            request
+                .configure()
+                .map_err(anyhow::Error::from)
+                .and_then(|(config, _)| self.runner.run(request, &config, deadline, listener))
                 .unwrap_or_else(|error| RunResult::failed(seed, &error))
         };
         let logged = Mutex::new(Instant::now());

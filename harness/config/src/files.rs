@@ -4,6 +4,21 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Context;
+use serde::de::DeserializeOwned;
+
+use crate::ConfigError;
+
+/// Reads a file that the user has written.
+pub fn read_input(path: &Path) -> Result<String, ConfigError> {
+    fs::read_to_string(path)
+        .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })
+}
+
+/// Parses the text of a TOML file. `path` is used in error messages.
+pub fn parse_toml<T: DeserializeOwned>(text: &str, path: &Path) -> Result<T, ConfigError> {
+    toml::from_str(text)
+        .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: source.into() })
+}
 
 /// Writes a file, creating its directory if necessary. A symbolic link at `file` is replaced, not
 /// followed. Errors name the file.

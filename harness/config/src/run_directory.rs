@@ -4,20 +4,22 @@
 //! Files that are written once are replaced atomically, so readers never see a partial one.
 //! `ARCHITECTURE.md` lists the contents.
 
-use std::io::ErrorKind;
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use labrys_checker::CheckSpec;
 use labrys_checker::verdict::Verdict;
+use labrys_checker::violation::ViolationId;
 use labrys_history::{History, ReadOptions, read_history};
 use labrys_import::StoredRun;
 use labrys_seed::Seed;
 
 use crate::output::{self, Content};
 use crate::verdict::spec_of;
-use crate::{TestConfig, TestOptions};
+use crate::{RecordedViolation, TestConfig, TestOptions};
 
 const HINT: &str = "Give a run directory, e.g. labrys-runs/latest";
 
@@ -100,7 +102,7 @@ impl RunDirectory {
         labrys_sanitize::fs::check_name(name).map_err(anyhow::Error::msg)?;
         output::create(out, Content::Tests).with_context(|| out.display().to_string())?;
         let latest = out.join("latest");
-        let is_replaceable = match std::fs::read_link(&latest) {
+        let is_replaceable = match fs::read_link(&latest) {
             Ok(path) => output::is_output(out) || !RunDirectory { path }.started().is_empty(),
             Err(error) => error.kind() != ErrorKind::InvalidInput || output::is_output(out),
         };
@@ -111,14 +113,14 @@ impl RunDirectory {
         );
         output::create(&parent, Content::Runs).with_context(|| parent.display().to_string())?;
         // Paths passed to the nemesis must not depend on the working directory.
-        let out = std::fs::canonicalize(out).with_context(|| out.display().to_string())?;
+        let out = fs::canonicalize(out).with_context(|| out.display().to_string())?;
         let started =
             humantime::format_rfc3339_seconds(started).to_string().replace(['-', ':'], "");
         let stem = format!("{started}-{seed}");
         for number in 1..=MAX_RUNS_PER_SECOND {
             let leaf = if number == 1 { stem.clone() } else { format!("{stem}-{number}") };
             let path = out.join(name).join(&leaf);
-            match std::fs::create_dir(&path) {
+            match fs::create_dir(&path) {
                 Ok(()) => {
                     output::mark_run(&path).with_context(|| path.display().to_string())?;
                     let directory = RunDirectory::in_empty(path)?;
@@ -138,32 +140,32 @@ impl RunDirectory {
     /// Makes a run directory of an existing, empty directory.
     pub fn in_empty(path: PathBuf) -> Result<RunDirectory> {
         let directory = RunDirectory { path };
-        std::fs::create_dir(directory.internal())
+        fs::create_dir(directory.internal())
             .with_context(|| directory.internal().display().to_string())?;
         Ok(directory)
     }
 
     /// Moves the run in `other` into the place of this new one.
-    pub fn replace_with(&self, other: &Path) -> std::io::Result<()> {
-        std::fs::remove_dir_all(&self.path)?;
-        std::fs::rename(other, &self.path)?;
+    pub fn replace_with(&self, other: &Path) -> io::Result<()> {
+        fs::remove_dir_all(&self.path)?;
+        fs::rename(other, &self.path)?;
         output::mark_run(&self.path)
     }
 
     /// Deletes all that the run has written, so that it can begin again.
-    pub fn clear(&self) -> std::io::Result<()> {
-        std::fs::remove_dir_all(&self.path)?;
-        std::fs::create_dir_all(self.internal())?;
+    pub fn clear(&self) -> io::Result<()> {
+        fs::remove_dir_all(&self.path)?;
+        fs::create_dir_all(self.internal())?;
         output::mark_run(&self.path)
     }
 
     /// Deletes the run, and `OUT/latest` if that has pointed to it.
     pub fn remove(&self) -> Result<()> {
-        std::fs::remove_dir_all(&self.path).with_context(|| self.path.display().to_string())?;
-        let latest = self.path.ancestors().nth(2).context("a run lies in OUT/NAME")?.join("latest");
+        fs::remove_dir_all(&self.path).with_context(|| self.path.display().to_string())?;
+        let latest = self.out()?.join("latest");
         if !latest.exists() {
             // Another run may have removed the link.
-            let _ = std::fs::remove_file(latest);
+            let _ = fs::remove_file(latest);
         }
         Ok(())
     }
@@ -177,7 +179,7 @@ impl RunDirectory {
 
     /// Points `OUT/latest` to this run, although later ones have begun.
     pub fn make_latest(&self) -> Result<()> {
-        let out = self.path.ancestors().nth(2).context("a run lies in OUT/NAME")?;
+        let out = self.out()?;
         update_latest(out, self.path.strip_prefix(out)?)
     }
 
@@ -190,7 +192,7 @@ impl RunDirectory {
     pub fn open(path: &Path) -> Result<RunDirectory> {
         let shown = path.display();
         let canonical =
-            std::fs::canonicalize(path).map_err(|error| anyhow!("{shown}: {error}. {HINT}"))?;
+            fs::canonicalize(path).map_err(|error| anyhow!("{shown}: {error}. {HINT}"))?;
         ensure!(
             StoredRun::at(path)?.is_some(),
             "{shown} is not a run directory: test.toml is missing. {HINT}"
@@ -203,42 +205,55 @@ impl RunDirectory {
         &self.path
     }
 
+    /// Returns the output directory, `OUT`.
+    pub fn out(&self) -> Result<&Path> {
+        self.path.ancestors().nth(2).context("a run lies in OUT/NAME")
+    }
+
     /// Returns the start time from the directory's name, such as `2026-11-21T03:33:56Z`. Empty if
     /// the directory was renamed.
     pub fn started(&self) -> String {
-        let name = self.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let name = self.path.file_name().unwrap_or_default().to_string_lossy();
         let stamp = name.split('-').next().unwrap_or_default();
-        let Some((date, time)) = stamp.strip_suffix('Z').and_then(|stamp| stamp.split_once('T'))
-        else {
-            return String::new();
-        };
-        if date.len() != 8
-            || time.len() != 6
-            || !(date.to_owned() + time).bytes().all(|byte| byte.is_ascii_digit())
-        {
+        let parts = stamp.strip_suffix('Z').and_then(|stamp| stamp.split_once('T'));
+        let (date, time) = parts.unwrap_or_default();
+        let are_digits = date.bytes().chain(time.bytes()).all(|byte| byte.is_ascii_digit());
+        if date.len() != 8 || time.len() != 6 || !are_digits {
             return String::new();
         }
-        let d = date;
-        let t = time;
-        format!("{}-{}-{}T{}:{}:{}Z", &d[..4], &d[4..6], &d[6..], &t[..2], &t[2..4], &t[4..])
+        let date = [&date[..4], &date[4..6], &date[6..]].join("-");
+        let time = [&time[..2], &time[2..4], &time[4..]].join(":");
+        format!("{date}T{time}Z")
     }
 
     /// Writes `test.toml` and `check.json`. With these, even a run that is killed can be checked
     /// later with the intended settings.
     pub fn write_config(&self, config: &TestConfig) -> Result<()> {
         self.write_spec(&spec_of(config)?)?;
-        write_atomically(&self.config(), config.to_toml().as_bytes())
+        write_atomically(&self.config(), config.to_toml())
     }
 
     fn write_spec(&self, spec: &CheckSpec) -> Result<()> {
         labrys_sanitize::fs::create_dir(&self.internal())
             .with_context(|| self.internal().display().to_string())?;
-        write_atomically(&self.spec(), (serde_json::to_string_pretty(spec)? + "\n").as_bytes())
+        write_atomically(&self.spec(), serde_json::to_string_pretty(spec)? + "\n")
+    }
+
+    /// Writes a `test.toml` that is a regression test for `violation`, wherever it is copied to.
+    pub fn write_regression_test(
+        &self,
+        config: &TestConfig,
+        violation: &ViolationId,
+    ) -> Result<()> {
+        write_atomically(
+            &self.config(),
+            RecordedViolation::of(violation).added_to(&config.to_toml()),
+        )
     }
 
     /// Writes `campaign.toml`.
     pub fn write_campaign(&self, options: &TestOptions) -> Result<()> {
-        write_atomically(&self.campaign(), options.to_toml().as_bytes())
+        write_atomically(&self.campaign(), options.to_toml())
     }
 
     /// Reads `test.toml`.
@@ -252,9 +267,7 @@ impl RunDirectory {
         if verdict.spec.run.is_some() {
             self.write_spec(&verdict.spec)?;
         }
-        let mut text = serde_json::to_vec_pretty(verdict)?;
-        text.push(b'\n');
-        write_atomically(&self.verdict(), &text)
+        write_atomically(&self.verdict(), serde_json::to_string_pretty(verdict)? + "\n")
     }
 
     /// Overwrites secrets with asterisks in the files at or below `path`, except in the
@@ -281,12 +294,12 @@ impl RunDirectory {
     /// Reads `verdict.json`, which is missing if the run was killed before its check.
     pub fn read_verdict(&self) -> Result<Verdict> {
         let path = self.verdict();
-        let read = || -> Result<Verdict> { Ok(serde_json::from_slice(&std::fs::read(&path)?)?) };
+        let read = || -> Result<Verdict> { Ok(serde_json::from_slice(&fs::read(&path)?)?) };
         read().with_context(|| path.display().to_string())
     }
 }
 
-fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
+fn write_atomically(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
     labrys_sanitize::fs::write(path, content).with_context(|| path.display().to_string())
 }
 
@@ -295,8 +308,8 @@ fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
 fn update_latest(out: &Path, target: &Path) -> Result<()> {
     let link = out.join("latest");
     let temporary = out.join(format!(".latest-{}", target.to_string_lossy().replace('/', "-")));
-    let pointed = std::os::unix::fs::symlink(target, &temporary)
-        .and_then(|()| std::fs::rename(&temporary, &link));
+    let pointed =
+        std::os::unix::fs::symlink(target, &temporary).and_then(|()| fs::rename(&temporary, &link));
     pointed.with_context(|| link.display().to_string())
 }
 
@@ -322,7 +335,7 @@ mod tests {
         assert_ne!(first, second);
         assert!(first.path().ends_with("register/20261121T033356Z-7"), "{first:?}");
         assert_eq!(first.started(), "2026-11-21T03:33:56Z");
-        let latest = std::fs::canonicalize(out.path().join("latest")).expect("a link");
+        let latest = fs::canonicalize(out.path().join("latest")).expect("a link");
         assert_eq!(latest, second.path());
     }
 

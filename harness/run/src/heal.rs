@@ -1,18 +1,17 @@
 //! [`Leftovers`]: what a run that was killed may have left behind.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use labrys_config::run_directory::RunDirectory;
 use labrys_nemesis::{JournalState, read_journal, remove_control_groups};
+use labrys_testbed::process::wait_for;
 use labrys_testbed::{Liveness, NetnsTestbedConfig, SshTestbedConfig};
 
 /// How long the kernel may take to tear down the namespaces after their init is killed. Generous,
 /// because the wait ends as soon as they are gone.
 const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Short, because the user is waiting and a check is cheap.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Where the faults of a run were, according to its journal.
 pub enum Leftovers {
@@ -78,17 +77,14 @@ impl LocalRun {
 
     /// Kills it, and waits until its namespaces are gone.
     pub fn end(&self) -> Result<()> {
-        let deadline = Instant::now() + TEARDOWN_TIMEOUT;
         self.testbed.identity.end()?;
-        while self.liveness()? != Liveness::Gone {
-            ensure!(
-                Instant::now() <= deadline,
+        let is_gone = || anyhow::Ok((self.liveness()? == Liveness::Gone).then_some(()));
+        wait_for(TEARDOWN_TIMEOUT, is_gone)?.with_context(|| {
+            format!(
                 "the run's init was killed, but its namespaces still exist after {} s",
                 TEARDOWN_TIMEOUT.as_secs()
-            );
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        Ok(())
+            )
+        })
     }
 
     /// Removes and returns its control groups, which outlive the namespaces if root has started the

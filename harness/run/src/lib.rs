@@ -47,7 +47,6 @@ pub mod phases;
 #[cfg(target_os = "linux")]
 pub mod progress;
 #[cfg(target_os = "linux")]
-#[cfg(target_os = "linux")]
 pub mod resolve;
 #[cfg(target_os = "linux")]
 pub mod runner;

@@ -127,10 +127,8 @@ impl SystemCheck {
         };
         let hosts = testbed.hosts().into_iter().zip(directories).collect();
         let cluster = Cluster::new(system, hosts, &settings)?;
-        let trial =
-            Trial::new(&cluster, self.recovery_timeout).with_workload(workload).run(|step| {
-                tell(Message::Step(step.what.to_owned(), step.status.clone()));
-            });
+        let trial = Trial::new(&cluster, workload, self.recovery_timeout)
+            .run(|what, status| tell(Message::Step(what.to_owned(), status)));
         let runtime = tokio::runtime::Runtime::new()?;
         let works = runtime.block_on(
             cluster

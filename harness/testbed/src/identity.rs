@@ -27,8 +27,8 @@ pub struct TestbedIdentity {
     pub network_namespaces: Vec<u64>,
 }
 
-/// A process that keeps a testbed alive.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The process that keeps a testbed alive.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
     /// Its PID as seen from outside.
     pub pid: i32,
@@ -38,14 +38,12 @@ pub struct Holder {
 
 /// Whether a testbed exists.
 #[allow(missing_docs, reason = "self-explanatory")]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "liveness", rename_all = "kebab-case")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Liveness {
     // The kernel has removed everything.
     Gone,
-    // Killing `init` removes everything. `others` lists only the processes that this user may
-    // inspect.
-    Alive { init: Holder, others: Vec<Holder> },
+    // Killing `init` removes everything.
+    Alive { init: Holder },
 }
 
 impl TestbedIdentity {
@@ -58,7 +56,7 @@ impl TestbedIdentity {
         Ok(TestbedIdentity {
             boot_id: boot_id()?,
             pid_namespace: namespace_inode(Path::new("/proc/self/ns/pid"))?,
-            init_start_ticks: process::start_ticks(1).ok_or_else(no_init)?,
+            init_start_ticks: ProcessIdentity::of(1).ok_or_else(no_init)?.start_ticks,
             network_namespaces,
         })
     }
@@ -72,25 +70,13 @@ impl TestbedIdentity {
         if boot_id()? != self.boot_id {
             return Ok(Liveness::Gone);
         }
-        let mut init = None;
-        let mut others = Vec::new();
-        for pid in process::all()? {
-            let directory = format!("/proc/{pid}");
-            let inode = namespace_inode(&Path::new(&directory).join("ns/pid"));
-            if !inode.is_ok_and(|inode| inode == self.pid_namespace) {
-                continue;
-            }
-            let name = std::fs::read_to_string(format!("{directory}/comm")).unwrap_or_default();
-            let holder = Holder { pid, name: name.trim().to_owned() };
-            if self.is_init(pid) {
-                init = Some(holder);
-            } else {
-                others.push(holder);
-            }
-        }
-        // If the recorded init process is gone, so is the testbed. Any processes found belong to
+        // If the recorded init process is gone, so is the testbed. Any other processes belong to
         // another namespace that has reused the inode.
-        Ok(init.map_or(Liveness::Gone, |init| Liveness::Alive { init, others }))
+        let Some(pid) = process::all()?.into_iter().find(|pid| self.is_init(*pid)) else {
+            return Ok(Liveness::Gone);
+        };
+        let name = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+        Ok(Liveness::Alive { init: Holder { pid, name: name.trim().to_owned() } })
     }
 
     /// Returns whether the testbed was created on this machine since its last boot.
@@ -101,7 +87,7 @@ impl TestbedIdentity {
     /// Destroys the testbed by killing its init process. Idempotent. Returns whether the testbed
     /// existed.
     pub fn end(&self) -> std::io::Result<bool> {
-        let Liveness::Alive { init, .. } = self.liveness()? else { return Ok(false) };
+        let Liveness::Alive { init } = self.liveness()? else { return Ok(false) };
         let init = ProcessIdentity { pid: init.pid, start_ticks: self.init_start_ticks };
         match process::send(init, Signal::Kill) {
             Ok(()) => Ok(true),
@@ -111,6 +97,10 @@ impl TestbedIdentity {
     }
 
     fn is_init(&self, pid: i32) -> bool {
+        let inode = namespace_inode(Path::new(&format!("/proc/{pid}/ns/pid")));
+        if !inode.is_ok_and(|inode| inode == self.pid_namespace) {
+            return false;
+        }
         let is_pid_1 = std::fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| {
             let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
             numbers.and_then(|numbers| numbers.split_ascii_whitespace().last()) == Some("1")

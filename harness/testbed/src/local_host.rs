@@ -12,7 +12,7 @@
 //! descendant. Finding these processes needs no privileges.
 
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io::{ErrorKind, Write as _};
+use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt as _;
@@ -96,7 +96,7 @@ impl LocalHost {
         directory: &Path,
     ) -> Result<LocalHost, HostError> {
         let host = LocalHost::of_this_machine(name, address, directory)?;
-        let opened = File::open(namespace).map_err(|source| host.file_error(namespace, source))?;
+        let opened = File::open(namespace).map_err(host.file_error(namespace))?;
         Ok(LocalHost { namespace: Some(Arc::new(opened)), ..host })
     }
 
@@ -118,7 +118,7 @@ impl LocalHost {
             has_cpu_priority: false,
             is_supervised: false,
         };
-        std::fs::create_dir_all(directory).map_err(|source| host.file_error(directory, source))?;
+        std::fs::create_dir_all(directory).map_err(host.file_error(directory))?;
         Ok(host)
     }
 
@@ -183,7 +183,7 @@ impl LocalHost {
         }
         // Later faults then need not wait for the user's command.
         self.record_daemon(daemon)?;
-        let namespace = opened.map_err(|source| self.file_error(&path, source))?;
+        let namespace = opened.map_err(self.file_error(&path))?;
         let own = File::open("/proc/self/ns/net").is_ok_and(|own| is_same_file(&own, &namespace));
         Ok((!own).then_some(namespace))
     }
@@ -207,11 +207,9 @@ impl LocalHost {
     pub fn in_network<T: Send>(&self, body: impl FnOnce() -> T + Send) -> Result<T, HostError> {
         let enter = || enter_network(self.network().as_deref()).map(|()| body());
         let joined = std::thread::scope(|scope| scope.spawn(enter).join());
-        let failed = |detail| self.command_error("(in the node's network)".to_owned(), detail);
-        match joined {
-            Ok(entered) => entered.map_err(|errno| failed(errno.to_string())),
-            Err(_) => Err(failed("panicked".to_owned())),
-        }
+        joined
+            .map_err(|_| self.network_error("panicked"))?
+            .map_err(|errno| self.network_error(errno))
     }
 
     /// Makes `command` start in the node's network namespace and in a new session. Its whole
@@ -239,11 +237,10 @@ impl LocalHost {
 
     /// Starts a program. If the node has a fault-injecting disk, the disk sees the program's calls
     /// of `sync`.
-    fn start(&self, command: &mut Command) -> std::io::Result<Child> {
+    fn start(&self, command: &mut Command) -> io::Result<Child> {
         if let (IpAddr::V4(address), true) = (self.address, self.is_supervised) {
             // A process starts on the machine of the thread that spawns it.
-            let former =
-                request(&Request::Join(address))?.try_into().map_err(std::io::Error::other)?;
+            let former = request(&Request::Join(address))?.try_into().map_err(io::Error::other)?;
             let child = command.spawn();
             return request(&Request::Join(Ipv4Addr::from_bits(former))).and(child);
         }
@@ -252,12 +249,13 @@ impl LocalHost {
         })?
     }
 
-    pub(crate) fn command_error(&self, command: String, detail: String) -> HostError {
-        HostError::Command { host: self.name.clone(), exit_code: None, command, detail }
+    /// Returns a function that turns an I/O error into an error about `path` on this host.
+    pub(crate) fn file_error(&self, path: &Path) -> impl FnOnce(io::Error) -> HostError {
+        move |source| HostError::File { host: self.name.clone(), path: path.to_owned(), source }
     }
 
-    pub(crate) fn file_error(&self, path: &Path, source: std::io::Error) -> HostError {
-        HostError::File { host: self.name.clone(), path: path.to_owned(), source }
+    fn network_error(&self, detail: impl ToString) -> HostError {
+        HostError::command(&self.name, "(in the node's network)", detail)
     }
 
     fn process_error(&self, process: ProcessIdentity, detail: impl Into<String>) -> HostError {
@@ -266,47 +264,44 @@ impl LocalHost {
 
     fn record(&self, event: &LifecycleEvent) -> Result<(), HostError> {
         let path = self.directory.join(LIFECYCLE);
-        process::append_json_line(&path, event).map_err(|source| self.file_error(&path, source))
+        process::append_json_line(&path, event).map_err(self.file_error(&path))
     }
 
     /// Takes the lock that keeps two processes from both starting a daemon.
     fn lock(&self) -> Result<File, HostError> {
         let path = self.directory.join("daemon.lock");
-        let opened = OpenOptions::new().create(true).append(true).open(&path);
-        let file = opened.map_err(|source| self.file_error(&path, source))?;
-        let locked = wait_for(LOCK_TIMEOUT, || match file.try_lock() {
-            Ok(()) => Ok(Some(())),
-            Err(TryLockError::WouldBlock) => Ok(None),
-            Err(TryLockError::Error(source)) => Err(source),
-        });
-        match locked {
-            Ok(Some(())) => Ok(file),
-            Ok(None) => Err(self.file_error(&path, ErrorKind::TimedOut.into())),
-            Err(source) => Err(self.file_error(&path, source)),
-        }
+        let lock = || -> io::Result<File> {
+            let file = OpenOptions::new().create(true).append(true).open(&path)?;
+            let locked = wait_for(LOCK_TIMEOUT, || match file.try_lock() {
+                Ok(()) => Ok(Some(())),
+                Err(TryLockError::WouldBlock) => Ok(None),
+                Err(TryLockError::Error(source)) => Err(source),
+            })?;
+            locked.ok_or(ErrorKind::TimedOut)?;
+            Ok(file)
+        };
+        lock().map_err(self.file_error(&path))
     }
 
     fn spawn(&self, spec: &DaemonSpec) -> Result<Child, HostError> {
-        let create = |path: &Path| {
-            std::fs::create_dir_all(path).map_err(|source| self.file_error(path, source))
-        };
+        let create = |path: &Path| std::fs::create_dir_all(path).map_err(self.file_error(path));
         create(&spec.directory)?;
         spec.log_file.parent().map_or(Ok(()), create)?;
         let opened = OpenOptions::new().create(true).append(true).open(&spec.log_file);
         let log = opened.and_then(|log| Ok((log.try_clone()?, log)));
-        let (out, err) = log.map_err(|source| self.file_error(&spec.log_file, source))?;
+        let (out, err) = log.map_err(self.file_error(&spec.log_file))?;
 
         let words = [&[spec.program.display().to_string()][..], &spec.args].concat();
-        let failed = |detail| self.command_error(words.join(" "), detail);
+        let failed = |error: io::Error| HostError::command(&self.name, words.join(" "), error);
         if let Some(ClockMechanism::Libfaketime(libfaketime)) = &spec.clock {
-            libfaketime.prepare(&spec.program).map_err(|error| failed(error.to_string()))?;
+            libfaketime.prepare(&spec.program).map_err(failed)?;
         }
         let mut command = Command::new(&spec.program);
         command.args(&spec.args).env_remove(MARKER_VARIABLE).envs(spec.environment());
         command.current_dir(&spec.directory).stdin(Stdio::null()).stdout(out).stderr(err);
         self.enter_before_exec(&mut command, false);
         make_subreaper(&mut command);
-        self.start(&mut command).map_err(|error| failed(error.to_string()))
+        self.start(&mut command).map_err(failed)
     }
 
     /// Records the new daemon's identity. This must happen before the daemon is reaped, because its
@@ -314,9 +309,8 @@ impl LocalHost {
     fn register(&self, child: &Child, log_bytes: u64) -> Result<ProcessIdentity, HostError> {
         let pid = child.id().cast_signed();
         let unread = ProcessIdentity { pid, start_ticks: 0 };
-        let start_ticks = process::start_ticks(pid)
+        let identity = ProcessIdentity::of(pid)
             .ok_or_else(|| self.process_error(unread, "has no /proc entry"))?;
-        let identity = ProcessIdentity { pid, start_ticks };
         self.record(&LifecycleEvent::Start { process: identity, unix_ms: unix_ms(), log_bytes })?;
         self.record_daemon(identity)?;
         Ok(identity)
@@ -324,16 +318,15 @@ impl LocalHost {
 
     fn record_daemon(&self, daemon: ProcessIdentity) -> Result<(), HostError> {
         let path = self.directory.join(DAEMON);
-        let content =
-            serde_json::to_vec(&daemon).map_err(|error| self.file_error(&path, error.into()))?;
-        process::write_atomically(&path, &content).map_err(|source| self.file_error(&path, source))
+        let content = serde_json::to_vec(&daemon).expect("two numbers serialize");
+        process::write_atomically(&path, &content).map_err(self.file_error(&path))
     }
 
     fn recorded_daemon(&self) -> Result<Option<ProcessIdentity>, HostError> {
         let path = self.directory.join(DAEMON);
         let content = read_if_present(self, &path)?;
         let recorded = (!content.is_empty()).then(|| serde_json::from_slice(&content)).transpose();
-        recorded.map_err(|error| self.file_error(&path, error.into()))
+        recorded.map_err(io::Error::from).map_err(self.file_error(&path))
     }
 
     /// Returns the PIDs of the daemon and of the node's other processes; none if the daemon is not
@@ -362,7 +355,7 @@ impl LocalHost {
     /// unavailable.
     pub(crate) fn adopt(&self, process: ProcessIdentity) {
         self.record_exit(process, move |host| {
-            while host.process_state(process).is_ok_and(|state| state != ProcessState::Gone) {
+            while host.is_gone(process).is_ok_and(|is_gone| !is_gone) {
                 std::thread::sleep(ORPHAN_POLL_INTERVAL);
             }
             Some((None, None))
@@ -470,7 +463,7 @@ impl LocalHost {
 
 /// Appends the content of `file`, if it has any, to `archive` as whole lines, and empties `file`.
 /// Renaming would not do, because `file` may be mounted in a container.
-fn move_content(file: &Path, archive: &Path) -> std::io::Result<()> {
+fn move_content(file: &Path, archive: &Path) -> io::Result<()> {
     let mut content = std::fs::read(file).unwrap_or_default();
     if content.is_empty() {
         return Ok(());
@@ -513,12 +506,12 @@ impl Host for LocalHost {
         args: &[&str],
     ) -> Result<String, HostError> {
         let line = || [&[program][..], args].concat().join(" ");
-        let failed = |detail| self.command_error(line(), detail);
+        let failed = |error: io::Error| HostError::command(&self.name, line(), error);
         let mut command = Command::new(program);
         command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         self.enter_before_exec(&mut command, self.has_cpu_priority);
-        let child = self.start(&mut command).map_err(|error| failed(error.to_string()))?;
-        let output = output_within(child, within).map_err(|error| failed(error.to_string()))?;
+        let child = self.start(&mut command).map_err(failed)?;
+        let output = output_within(child, within).map_err(failed)?;
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
@@ -534,7 +527,7 @@ impl Host for LocalHost {
         })
     }
 
-    fn execute(&self, command: &mut Command, within: Duration) -> std::io::Result<ExitStatus> {
+    fn execute(&self, command: &mut Command, within: Duration) -> io::Result<ExitStatus> {
         self.enter_before_exec(command, false);
         Ok(output_within(self.start(command)?, within)?.status)
     }
@@ -545,12 +538,12 @@ impl Host for LocalHost {
         }
         let _lock = self.lock()?;
         if let Some(last) = self.daemon()?
-            && self.process_state(last)? != ProcessState::Gone
+            && !self.is_gone(last)?
         {
             return Err(self.process_error(last, "the previous daemon is still alive"));
         }
         for (file, archive) in &spec.archived_files {
-            move_content(file, archive).map_err(|source| self.file_error(archive, source))?;
+            move_content(file, archive).map_err(self.file_error(archive))?;
         }
         let log_bytes = std::fs::metadata(&spec.log_file).map_or(0, |log| log.len());
         let mut child = self.spawn(spec)?;
@@ -574,7 +567,7 @@ impl Host for LocalHost {
         match recorded {
             // Prefer the recorded daemon: it may still be paused, and a command that queries it for
             // its PID would then hang.
-            Some(daemon) if self.process_state(daemon)? != ProcessState::Gone => Ok(Some(daemon)),
+            Some(daemon) if !self.is_gone(daemon)? => Ok(Some(daemon)),
             _ => crate::running_process::find(process, self),
         }
     }
@@ -591,9 +584,10 @@ impl Host for LocalHost {
     }
 
     fn other_processes(&self, daemon: ProcessIdentity) -> Vec<ProcessIdentity> {
-        let is_same = process::start_ticks(daemon.pid) == Some(daemon.start_ticks);
-        let mut others =
-            if is_same { process::descendants(daemon.pid) } else { return Vec::new() };
+        if !daemon.exists() {
+            return Vec::new();
+        }
+        let mut others = process::descendants(daemon.pid);
         let mut detached = self.detached_processes();
         detached.retain(|process| *process != daemon && !others.contains(process));
         others.append(&mut detached);
@@ -606,7 +600,7 @@ impl Host for LocalHost {
             return Ok(false);
         }
         if let Some(daemon) = self.daemon()?
-            && self.process_state(daemon)? != ProcessState::Gone
+            && !self.is_gone(daemon)?
             // In an attached cluster, trust that the listener is the node's: that was checked
             // before the first fault, and the
 // port may belong to a proxy in front of it.
@@ -650,8 +644,7 @@ impl Host for LocalHost {
             *known = Some(ContainerNetwork { namespace: found.into(), entered: Instant::now() });
         }
         let Some(known) = &*known else {
-            let detail = "no process with a network of its own is known".to_owned();
-            return Err(self.command_error("(in the node's network)".to_owned(), detail));
+            return Err(self.network_error("no process with a network of its own is known"));
         };
         Ok(Some(known.entered))
     }
@@ -669,12 +662,12 @@ impl Host for LocalHost {
             return Ok(());
         }
         let _lock = self.lock()?;
-        std::fs::remove_file(&hold).map_err(|source| self.file_error(&hold, source))
+        std::fs::remove_file(&hold).map_err(self.file_error(&hold))
     }
 
     fn signal(&self, process: ProcessIdentity, signal: Signal) -> Result<(), HostError> {
         let gone = || self.process_error(process, "is gone");
-        if self.process_state(process)? == ProcessState::Gone {
+        if self.is_gone(process)? {
             return Err(gone());
         }
         if matches!(signal, Signal::Kill | Signal::Terminate) {
@@ -696,26 +689,25 @@ impl Host for LocalHost {
     }
 
     fn read_file(&self, path: &Path) -> Result<Vec<u8>, HostError> {
-        let read = || std::fs::read(path).map_err(|source| self.file_error(path, source));
+        let read = || std::fs::read(path).map_err(self.file_error(path));
         if path.starts_with(NETWORK_FILES) { self.in_network(read)? } else { read() }
     }
 
     fn read_file_from(&self, path: &Path, offset: u64) -> Result<Vec<u8>, HostError> {
-        use std::io::{Read as _, Seek as _, SeekFrom};
         let read = || {
-            let mut file = std::fs::File::open(path)?;
+            let mut file = File::open(path)?;
             let mut content = Vec::new();
             file.seek(SeekFrom::Start(offset))?;
             file.read_to_end(&mut content)?;
             Ok(content)
         };
-        read().map_err(|source| self.file_error(path, source))
+        read().map_err(self.file_error(path))
     }
 
     fn write_file(&self, path: &Path, content: &[u8]) -> Result<(), HostError> {
         let made = path.parent().map_or(Ok(()), std::fs::create_dir_all);
         let written = made.and_then(|()| process::write_atomically(path, content));
-        written.map_err(|source| self.file_error(path, source))
+        written.map_err(self.file_error(path))
     }
 }
 
@@ -735,7 +727,7 @@ fn send_to_all(processes: &[ProcessIdentity], signal: Signal) {
 }
 
 /// Waits for a command's output. On a timeout, kills its process group.
-fn output_within(child: Child, within: Duration) -> std::io::Result<Output> {
+fn output_within(child: Child, within: Duration) -> io::Result<Output> {
     let group = Pid::from_child(&child);
     let (sender, receiver) = mpsc::channel();
     std::thread::Builder::new().name("command".to_owned()).spawn(move || {
@@ -749,7 +741,7 @@ fn output_within(child: Child, within: Duration) -> std::io::Result<Output> {
     let killed = kill_process_group(group, rustix::process::Signal::KILL);
     let gone = receiver.recv_timeout(KILL_TIMEOUT).is_ok() && killed.is_ok();
     let detail = if gone { "it was killed" } else { "it cannot be killed" };
-    Err(std::io::Error::new(
+    Err(io::Error::new(
         ErrorKind::TimedOut,
         format!("it did not exit within {:.1} s; {detail}", within.as_secs_f64()),
     ))

@@ -10,6 +10,7 @@ use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use labrys_faults::lines;
 use labrys_host::{ProcessIdentity, Signal};
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open, pidfd_send_signal};
@@ -52,12 +53,6 @@ pub fn wait_for<T, E>(
 /// Returns whether the condition becomes true `within` the timeout.
 pub(crate) fn eventually(within: Duration, mut condition: impl FnMut() -> bool) -> bool {
     matches!(wait_for(within, || Ok::<_, ()>(condition().then_some(()))), Ok(Some(())))
-}
-
-/// Returns a process's start time in clock ticks since boot, which together with the PID identifies
-/// it. Works for zombies too. Returns `None` if there is no such process.
-pub(crate) fn start_ticks(pid: i32) -> Option<u64> {
-    state_and_start(pid).map(|(_, start_ticks)| start_ticks)
 }
 
 /// Returns the identity of the process `pid`, unless it has exited.
@@ -183,7 +178,7 @@ pub(crate) fn socket_inodes(pid: i32) -> std::io::Result<Vec<u64>> {
 pub(crate) fn send(process: ProcessIdentity, signal: Signal) -> Result<(), Errno> {
     let handle = pidfd_open(Pid::from_raw(process.pid).ok_or(Errno::SRCH)?, PidfdFlags::empty())?;
     // Check the start time after opening the pidfd, which stays bound to that process.
-    if start_ticks(process.pid) == Some(process.start_ticks) {
+    if process.exists() {
         pidfd_send_signal(&handle, system_signal(signal))
     } else {
         Err(Errno::SRCH)
@@ -223,9 +218,8 @@ pub fn path_with_system_directories() -> std::ffi::OsString {
 
 /// Appends a JSON line in a single write, so that concurrent writers do not interleave.
 pub(crate) fn append_json_line(path: &Path, value: &impl Serialize) -> std::io::Result<()> {
-    let mut line = serde_json::to_vec(value)?;
-    line.push(b'\n');
-    OpenOptions::new().append(true).create(true).open(path)?.write_all(&line)
+    let line = lines::render(value)?;
+    OpenOptions::new().append(true).create(true).open(path)?.write_all(line.as_bytes())
 }
 
 /// Returns the free space of the file system that has `path`.
@@ -280,8 +274,8 @@ mod tests {
     #[test]
     fn this_process_has_a_start_time_and_process_zero_has_none() {
         let pid = std::process::id().cast_signed();
-        assert!(start_ticks(pid).is_some());
-        assert_eq!(start_ticks(0), None);
+        assert!(ProcessIdentity::of(pid).is_some());
+        assert_eq!(ProcessIdentity::of(0), None);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use labrys_config::inventory::RunningProcess;
-use labrys_host::{Host, HostError, ProcessIdentity, ProcessState};
+use labrys_host::{Host, HostError, ProcessIdentity};
 
 use super::LocalHost;
 use crate::process;
@@ -53,10 +53,8 @@ pub(crate) fn find(
     let Some(word) = printed.split_ascii_whitespace().next() else { return Ok(None) };
     let not_a_pid = || format!("it printed `{word}`, which is not a PID");
     let pid: i32 =
-        word.parse().map_err(|_| host.command_error(commands.pid.clone(), not_a_pid()))?;
-    let start_ticks =
-        Some(pid).filter(|pid| *pid > 0 && !is_stale(host, *pid)).and_then(process::start_ticks);
-    Ok(start_ticks.map(|start_ticks| ProcessIdentity { pid, start_ticks }))
+        word.parse().map_err(|_| HostError::command(host.name(), &commands.pid, not_a_pid()))?;
+    Ok(if pid > 0 && !is_stale(host, pid) { ProcessIdentity::of(pid) } else { None })
 }
 
 pub(crate) fn start(
@@ -80,7 +78,7 @@ pub(crate) fn start(
     loop {
         // A PID file may still name the previous process.
         if let Some(process) = find(commands, host)?
-            && host.process_state(process)? != ProcessState::Gone
+            && !host.is_gone(process)?
         {
             return Ok(process);
         }
@@ -88,7 +86,7 @@ pub(crate) fn start(
             restarted?;
             let detail =
                 format!("`{}` found no process afterwards; see {}", commands.pid, log.display());
-            return Err(host.command_error(command, detail));
+            return Err(HostError::command(host.name(), command, detail));
         }
         if may_repeat && restarted_at.elapsed() > REPEAT_INTERVAL {
             restarted = restart();
@@ -102,7 +100,7 @@ pub(crate) fn start(
 mod tests {
     use std::path::Path;
 
-    use labrys_host::{DaemonSpec, Signal};
+    use labrys_host::{DaemonSpec, ProcessState, Signal};
 
     use super::*;
 

@@ -22,6 +22,16 @@ pub(crate) use parser::Parser;
 pub use write::with_keywords;
 pub(crate) use write::{write_event, write_value};
 
+/// The characters that are written by name, as in `\newline`.
+const NAMED_CHARS: [(&str, char); 6] = [
+    ("newline", '\n'),
+    ("return", '\r'),
+    ("space", ' '),
+    ("tab", '\t'),
+    ("formfeed", '\u{c}'),
+    ("backspace", '\u{8}'),
+];
+
 /// Labrys's own tags.
 mod tag {
     pub(super) const PREFIX: &str = "labrys/";

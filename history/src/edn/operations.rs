@@ -138,7 +138,7 @@ impl<'a> Operations<'a> {
             "type" => event.kind = Some(self.kind()?),
             "f" => event.f = self.function()?,
             "process" => event.process = self.process()?,
-            "index" => event.index = self.integer("an index: an integer")?,
+            "index" => event.index = self.index()?,
             "time" => event.time = self.time()?,
             "value" => {
                 (event.value, event.recorded) =
@@ -204,9 +204,9 @@ impl<'a> Operations<'a> {
             .ok_or_else(|| Diagnostic::new(start, format!("expected {}", times::EXPECTED)))
     }
 
-    /// Parses an integer. Returns `None` for nil and for negative numbers, which Jepsen uses to
+    /// Parses an index. Returns `None` for nil and for negative numbers, which Jepsen uses to
     /// mean "unknown".
-    fn integer(&mut self, expected: &str) -> Result<Option<u64>, Diagnostic> {
+    fn index(&mut self) -> Result<Option<u64>, Diagnostic> {
         if let Some(number) = self.parser.natural() {
             return Ok(Some(number.unsigned_abs()));
         }
@@ -216,7 +216,7 @@ impl<'a> Operations<'a> {
             Value::Int(number) if *number < 0 => Ok(None),
             _ => unsigned(&value)
                 .map(Some)
-                .ok_or_else(|| Diagnostic::new(start, format!("expected {expected}"))),
+                .ok_or_else(|| Diagnostic::new(start, "expected an index: an integer")),
         }
     }
 
@@ -236,7 +236,7 @@ impl<'a> Operations<'a> {
 }
 
 /// The standard fields of an operation.
-const FIELDS: [&str; 10] = [
+pub(super) const FIELDS: [&str; 10] = [
     "type",
     "f",
     "process",
@@ -248,11 +248,6 @@ const FIELDS: [&str; 10] = [
     field::INDEPENDENT,
     field::EXTRA,
 ];
-
-/// Returns whether `name` is a standard field.
-pub(super) fn is_field(name: &str) -> bool {
-    FIELDS.contains(&name)
-}
 
 #[cfg(test)]
 mod tests {

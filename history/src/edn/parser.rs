@@ -3,7 +3,7 @@
 use memchr::{memchr, memchr2};
 use rustc_hash::FxHashMap;
 
-use super::{atom, tag};
+use super::{NAMED_CHARS, atom, tag};
 use crate::diagnostic::{Diagnostic, unexpected, visible};
 use crate::json::too_deep;
 use crate::{Items, MAX_DEPTH, Text, Value};
@@ -82,12 +82,9 @@ impl<'a> Parser<'a> {
     }
 
     fn peek_further(&mut self, depth: usize) -> Parsed<u8> {
-        match self.peek_or_end(depth)? {
-            Some(byte) => Ok(byte),
-            None => {
-                Err(self.error("expected a value or a closing bracket, found the end of the file"))
-            }
-        }
+        self.peek_or_end(depth)?.ok_or_else(|| {
+            self.error("expected a value or a closing bracket, found the end of the file")
+        })
     }
 
     /// Like [`Parser::peek`], but returns `None` at the end of the text.
@@ -304,9 +301,9 @@ impl<'a> Parser<'a> {
             Some(b':') => {
                 self.take();
                 let namespace = self.keyword()?;
-                self.peek(depth).and_then(|byte| {
-                    if byte == b'{' { Ok(()) } else { Err(self.unexpected("a map")) }
-                })?;
+                if self.peek(depth)? != b'{' {
+                    return Err(self.unexpected("a map"));
+                }
                 self.map(depth, Some(namespace))
             }
             _ => self.tagged(depth),
@@ -394,10 +391,7 @@ impl<'a> Parser<'a> {
     }
 
     fn code_unit(&mut self) -> Parsed<u16> {
-        let digits = self.text.as_bytes().get(self.offset + 2..self.offset + 6);
-        let unit = digits
-            .filter(|digits| digits.iter().all(u8::is_ascii_hexdigit))
-            .and_then(|digits| u16::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok());
+        let unit = self.text.get(self.offset + 2..self.offset + 6).and_then(hexadecimal);
         let unit = unit.ok_or_else(|| self.error("expected four hexadecimal digits after \\u"))?;
         self.offset += 6;
         Ok(unit)
@@ -434,20 +428,17 @@ fn in_namespace(name: &str, namespace: &str) -> Text {
     }
 }
 
+/// Parses the four hexadecimal digits of a UTF-16 code unit.
+fn hexadecimal(digits: &str) -> Option<u16> {
+    if digits.len() != 4 || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    u16::from_str_radix(digits, 16).ok()
+}
+
 fn named_char(name: &str) -> Option<char> {
-    Some(match name {
-        "newline" => '\n',
-        "return" => '\r',
-        "space" => ' ',
-        "tab" => '\t',
-        "formfeed" => '\u{c}',
-        "backspace" => '\u{8}',
-        _ => {
-            let digits = name.strip_prefix('u').filter(|digits| digits.len() == 4)?;
-            if !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-                return None;
-            }
-            return char::from_u32(u32::from_str_radix(digits, 16).ok()?);
-        }
-    })
+    match NAMED_CHARS.into_iter().find(|(known, _)| *known == name) {
+        Some((_, c)) => Some(c),
+        None => char::from_u32(hexadecimal(name.strip_prefix('u')?)?.into()),
+    }
 }

@@ -2,7 +2,8 @@
 
 use std::fmt::{self, Write};
 
-use super::{atom, field, tag};
+use super::operations::FIELDS;
+use super::{NAMED_CHARS, atom, field, tag};
 use crate::decimal::shortest;
 use crate::{Event, Process, Text, Value};
 
@@ -83,7 +84,7 @@ pub fn with_keywords(event: &Event) -> Option<Value> {
 
 /// Returns whether an extra field can be written directly in the operation map.
 fn can_write_inline(name: &str) -> bool {
-    atom::is_keyword(name) && !name.starts_with(tag::PREFIX) && !super::operations::is_field(name)
+    atom::is_keyword(name) && !name.starts_with(tag::PREFIX) && !FIELDS.contains(&name)
 }
 
 fn write_extra(out: &mut impl Write, extra: &[(Text, Value)]) -> fmt::Result {
@@ -137,17 +138,12 @@ fn write_tagged(out: &mut impl Write, tag: &Text, value: &Value) -> fmt::Result 
 }
 
 fn write_char(out: &mut impl Write, c: char) -> fmt::Result {
-    match c {
-        '\n' => out.write_str("\\newline"),
-        '\r' => out.write_str("\\return"),
-        ' ' => out.write_str("\\space"),
-        '\t' => out.write_str("\\tab"),
-        '\u{c}' => out.write_str("\\formfeed"),
-        '\u{8}' => out.write_str("\\backspace"),
-        c if (c.is_control() || c.is_whitespace()) && c <= '\u{ffff}' => {
-            write!(out, "\\u{:04x}", u32::from(c))
-        }
-        c => write!(out, "\\{c}"),
+    if let Some((name, _)) = NAMED_CHARS.into_iter().find(|(_, named)| *named == c) {
+        write!(out, "\\{name}")
+    } else if (c.is_control() || c.is_whitespace()) && c <= '\u{ffff}' {
+        write!(out, "\\u{:04x}", u32::from(c))
+    } else {
+        write!(out, "\\{c}")
     }
 }
 

@@ -3,21 +3,13 @@
 
 use csv::{ReaderBuilder, StringRecord, Trim};
 
-use super::{Format, FormatSpec};
+use super::Format;
 use crate::diagnostic::{Diagnostic, visible};
 use crate::json::parse_value;
 use crate::read::Reader;
 use crate::record::{Interpreter, Record, Role};
 use crate::value::without_colon;
 use crate::{Value, is_field_name};
-
-pub(super) static SPEC: FormatSpec = FormatSpec {
-    name: "csv",
-    description: "a table with a header row, written by any program",
-    example: "process,type,f,value",
-    detect: Some(is_table),
-    read,
-};
 
 /// The spellings of null in SQL, Clojure, Python, Go and PostgreSQL's COPY.
 pub const NULL_WORDS: [&str; 5] = ["NULL", "nil", "None", "<nil>", r"\N"];
@@ -40,7 +32,7 @@ pub fn separator(text: &[u8]) -> u8 {
 }
 
 /// Returns whether the first line has at least three columns, one of them with a standard name.
-fn is_table(text: &[u8]) -> bool {
+pub(super) fn is_table(text: &[u8]) -> bool {
     let separator = separator(text);
     let is_standard =
         |name: &[u8]| is_field_name(String::from_utf8_lossy(name).trim_matches(['"', ' ', '\r']));
@@ -48,7 +40,7 @@ fn is_table(text: &[u8]) -> bool {
         && header(text).split(|byte| *byte == separator).any(is_standard)
 }
 
-fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
+pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let start = reader.range.start;
     let text = &reader.utf8()?.as_bytes()[start..];
     let separator = separator(text);

@@ -11,7 +11,6 @@
 
 use memchr::memmem;
 
-use super::FormatSpec;
 use crate::diagnostic::Diagnostic;
 use crate::edn::Parser;
 use crate::event::process;
@@ -20,15 +19,7 @@ use crate::names::Names;
 use crate::read::Reader;
 use crate::{EventKind, MAX_DEPTH, Value, read_value};
 
-pub(super) static SPEC: FormatSpec = FormatSpec {
-    name: "jepsen-log",
-    description: "Jepsen's `history.txt` and `jepsen.log`",
-    example: "0 :invoke :write 1",
-    detect: Some(is_log),
-    read,
-};
-
-fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
+pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let text = reader.utf8()?;
     let names = Names::default();
     let mut start = reader.range.start;
@@ -51,7 +42,7 @@ const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
 
 /// Returns whether `text` names one of Jepsen's loggers, or its first line is an operation. A run
 /// that died during its set-up has logged no operation.
-fn is_log(text: &[u8]) -> bool {
+pub(super) fn is_log(text: &[u8]) -> bool {
     let is_blank = |line: &&[u8]| line.iter().all(u8::is_ascii_whitespace);
     let first = text.split(|byte| *byte == b'\n').find(|line| !is_blank(line)).unwrap_or_default();
     let is_operation = std::str::from_utf8(first).is_ok_and(is_bare_operation);
@@ -167,10 +158,8 @@ fn operation_start(line: &str) -> Option<usize> {
 
 /// Returns whether a line starts with a process and a keyword.
 fn is_bare_operation(line: &str) -> bool {
-    let mut words = line.split_ascii_whitespace();
     line.starts_with(is_start_of_process)
-        && words.next().is_some()
-        && words.next().is_some_and(|word| word.starts_with(':'))
+        && line.split_ascii_whitespace().nth(1).is_some_and(|word| word.starts_with(':'))
 }
 
 fn is_start_of_process(first: char) -> bool {

@@ -2,33 +2,20 @@
 
 use serde::Deserializer as _;
 
-use super::{Format, FormatSpec};
+use super::Format;
 use crate::diagnostic::Diagnostic;
-use crate::json::objects::{self, Objects};
+use crate::json::objects;
 use crate::read::Reader;
 use crate::record::Interpreter;
 
-pub(super) static SPEC: FormatSpec = FormatSpec {
-    name: "json",
-    description: "JSON objects written by any program, including elle-cli's input",
-    example: r#"{"process":0,"type":"invoke","f":"write","value":1}"#,
-    detect: None,
-    read,
-};
-
-fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
-    let options = reader.options;
-    let used = reader.used;
-    let interpreter = || Interpreter::new(Format::Json, options, used);
-    let record = |objects: &mut Objects<'a>, interpreter: &mut Interpreter<'a>| {
-        objects.parse(|json| json.deserialize_map(&mut *interpreter))
-    };
+pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
+    let Reader { options, used, .. } = *reader;
     for record in objects::read_all(
         reader.utf8()?,
         reader.range.start,
         "a record: a JSON object",
-        interpreter,
-        record,
+        || Interpreter::new(Format::Json, options, used),
+        |json, interpreter| json.deserialize_map(interpreter),
     ) {
         let (offset, record) = record?;
         reader.push_record(record, offset)?;

@@ -2,23 +2,14 @@
 
 use serde::Deserializer as _;
 
-use super::FormatSpec;
 use crate::diagnostic::Diagnostic;
 use crate::json::EventSeed;
 use crate::json::lines::{self, BadLine};
-use crate::json::objects::{self, Objects};
+use crate::json::objects;
 use crate::names::Names;
 use crate::read::Reader;
 
-pub(super) static SPEC: FormatSpec = FormatSpec {
-    name: "jsonl",
-    description: "Labrys's own: one event per line",
-    example: r#"{"index":0,"time_ns":0,"process":0,"kind":"invoke","f":"write","value":1}"#,
-    detect: None,
-    read,
-};
-
-fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
+pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let text = &reader.text[..reader.range.end];
     let mut visible = text[reader.range.start..].iter().filter(|byte| !byte.is_ascii_whitespace());
     if visible.next() == Some(&b'[') && visible.next() == Some(&b'{') {
@@ -46,14 +37,16 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     Ok(())
 }
 
-fn read_array<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
+fn read_array(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let event = "an event: an object such as \
                  {\"process\":0,\"kind\":\"invoke\",\"f\":\"read\",\"value\":null}";
-    let read = |objects: &mut Objects<'a>, names: &mut Names| {
-        objects.parse(|json| json.deserialize_map(EventSeed { names }))
-    };
-    for event in objects::read_all(reader.utf8()?, reader.range.start, event, Names::default, read)
-    {
+    for event in objects::read_all(
+        reader.utf8()?,
+        reader.range.start,
+        event,
+        Names::default,
+        |json, names| json.deserialize_map(EventSeed { names }),
+    ) {
         let (offset, (event, recorded)) = event?;
         reader.push(event, offset, recorded);
     }

@@ -41,23 +41,8 @@ pub enum Format {
     Plume,
 }
 
-/// The definition of a format.
-pub(crate) struct FormatSpec {
-    /// The name on the command line and in messages.
-    name: &'static str,
-    /// One line for `--help`.
-    description: &'static str,
-    /// A sample first line, for messages.
-    example: &'static str,
-    /// Tests whether a text is in this format. `None` for EDN and the JSON-based formats, which
-    /// [`crate::detect`] tells apart.
-    detect: Option<fn(&[u8]) -> bool>,
-    /// Parses the reader's text into events.
-    read: fn(&mut Reader<'_>) -> Result<(), Diagnostic>,
-}
-
 impl Format {
-    /// All readable formats, in the order of detection.
+    /// All readable formats.
     pub const ALL: &'static [Format] = &[
         Format::JsonLines,
         Format::Edn,
@@ -72,35 +57,43 @@ impl Format {
     /// The formats that can be written.
     pub const WRITABLE: &'static [Format] = &[Format::JsonLines, Format::Edn];
 
-    fn spec(self) -> &'static FormatSpec {
-        match self {
-            Format::JsonLines => &json_lines::SPEC,
-            Format::Edn => &edn::SPEC,
-            Format::Json => &json::SPEC,
-            Format::Csv => &csv::SPEC,
-            Format::JepsenLog => &jepsen_log::SPEC,
-            Format::Porcupine => &porcupine::SPEC,
-            Format::Awdit => &sessions::AWDIT,
-            Format::Plume => &sessions::PLUME,
-        }
-    }
-
     /// Returns the name on the command line and in messages.
     #[must_use]
     pub fn name(self) -> &'static str {
-        self.spec().name
+        match self {
+            Format::JsonLines => "jsonl",
+            Format::Edn => "edn",
+            Format::Json => "json",
+            Format::Csv => "csv",
+            Format::JepsenLog => "jepsen-log",
+            Format::Porcupine => "porcupine",
+            Format::Awdit => "awdit",
+            Format::Plume => "plume",
+        }
     }
 
     /// Returns one line for `--help`.
     #[must_use]
     pub fn description(self) -> &'static str {
-        self.spec().description
-    }
-
-    /// Returns a sample first line.
-    #[must_use]
-    pub fn example(self) -> &'static str {
-        self.spec().example
+        match self {
+            Format::JsonLines => "Labrys's own: one event per line",
+            Format::Edn => {
+                "operation maps of Jepsen, Knossos, Elle and elle-cli; Porcupine's logs of a \
+                 key-value store"
+            }
+            Format::Json => "JSON objects written by any program, including elle-cli's input",
+            Format::Csv => "a table with a header row, written by any program",
+            Format::JepsenLog => "Jepsen's `history.txt` and `jepsen.log`",
+            Format::Porcupine => {
+                "`[]porcupine.Operation` or `[]porcupine.Event` as JSON; etcd's `operations.json`"
+            }
+            Format::Awdit => {
+                "transactions on registers, as in AWDIT's tests: lines such as `w 0 1`"
+            }
+            Format::Plume => {
+                "transactions on registers, for Plume and PolySI: lines such as `w(0,1,0,0)`"
+            }
+        }
     }
 
     /// Returns whether this is one of Jepsen's own formats, in which extra fields are metadata.
@@ -117,13 +110,29 @@ impl Format {
 
     /// Detects the format of a text that is neither JSON nor EDN.
     pub(crate) fn of_other_text(text: &[u8]) -> Option<Format> {
-        let detect = |format: &Format| format.spec().detect.is_some_and(|detect| detect(text));
-        Format::ALL.iter().copied().find(detect)
+        if sessions::is_awdit(text) {
+            Some(Format::Awdit)
+        } else if sessions::is_plume(text) {
+            Some(Format::Plume)
+        } else if jepsen_log::is_log(text) {
+            Some(Format::JepsenLog)
+        } else {
+            csv::is_table(text).then_some(Format::Csv)
+        }
     }
 
     /// Parses the reader's text into events.
     pub(crate) fn read(self, reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
-        (self.spec().read)(reader)
+        match self {
+            Format::JsonLines => json_lines::read(reader),
+            Format::Edn => edn::read(reader),
+            Format::Json => json::read(reader),
+            Format::Csv => csv::read(reader),
+            Format::JepsenLog => jepsen_log::read(reader),
+            Format::Porcupine => porcupine::read(reader),
+            Format::Awdit => sessions::read_awdit(reader),
+            Format::Plume => sessions::read_plume(reader),
+        }
     }
 
     /// Returns the output format that a file's extension implies.

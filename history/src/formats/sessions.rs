@@ -6,27 +6,10 @@
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::FormatSpec;
 use crate::diagnostic::{Diagnostic, visible};
 use crate::event::MISSING;
 use crate::read::Reader;
 use crate::{Event, EventKind, MicroOp, Process, Value};
-
-pub(super) static AWDIT: FormatSpec = FormatSpec {
-    name: "awdit",
-    description: "transactions on registers, as in AWDIT's tests: lines such as `w 0 1`",
-    example: "w 0 1",
-    detect: Some(|text| first_line(text).and_then(awdit_access).is_some()),
-    read: read_awdit,
-};
-
-pub(super) static PLUME: FormatSpec = FormatSpec {
-    name: "plume",
-    description: "transactions on registers, for Plume and PolySI: lines such as `w(0,1,0,0)`",
-    example: "w(0,1,0,0)",
-    detect: Some(|text| first_line(text).and_then(plume_access).is_some()),
-    read: read_plume,
-};
 
 /// Plume's transaction ID for aborted writes.
 const ABORTED: i64 = -1;
@@ -44,6 +27,14 @@ struct Transaction {
 fn first_line(text: &[u8]) -> Option<&str> {
     let line = text.trim_ascii_start().split(|byte| *byte == b'\n').next()?;
     std::str::from_utf8(line).ok().map(str::trim)
+}
+
+pub(super) fn is_awdit(text: &[u8]) -> bool {
+    first_line(text).and_then(awdit_access).is_some()
+}
+
+pub(super) fn is_plume(text: &[u8]) -> bool {
+    first_line(text).and_then(plume_access).is_some()
 }
 
 /// Returns the trimmed, non-blank lines with their offsets.
@@ -85,7 +76,7 @@ fn unexpected(offset: usize, expected: &str, line: &str) -> Diagnostic {
     Diagnostic::new(offset, format!("expected {expected}, found `{}`", visible(line)))
 }
 
-fn read_awdit(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
+pub(super) fn read_awdit(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let mut transactions = Vec::<Transaction>::new();
     let mut session = 0;
     let mut is_open = false;
@@ -114,7 +105,7 @@ fn read_awdit(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     Ok(())
 }
 
-fn read_plume(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
+pub(super) fn read_plume(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let mut transactions: Vec<Transaction> = Vec::new();
     let mut positions: FxHashMap<(u64, i64), usize> = FxHashMap::default();
     for (offset, line) in lines(reader)? {

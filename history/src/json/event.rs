@@ -1,4 +1,4 @@
-//! serde for [`Event`] and [`Process`].
+//! serde for [`Event`].
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use super::{LOST, Name};
 use crate::event::{MISSING, process};
 use crate::foreign::Recorded;
 use crate::names::Names;
-use crate::{Details, Event, Process, Text, Value};
+use crate::{Details, Event, Text, Value};
 
 /// The field that holds extra fields whose names are reserved.
 const EXTRA: &str = "$extra";
@@ -18,15 +18,6 @@ const EXTRA: &str = "$extra";
 /// The standard fields.
 pub(crate) const FIELDS: [&str; 8] =
     ["index", "time_ns", "process", "kind", "f", "key", "value", "error"];
-
-impl Serialize for Process {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self {
-            Process::Client(number) => serializer.serialize_u64(*number),
-            Process::Named(name) => serializer.serialize_str(name),
-        }
-    }
-}
 
 impl Serialize for Event {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

@@ -47,12 +47,10 @@ fn events_between(text: &[u8], start: usize, end: usize) -> Vec<Line> {
         let line_end = memchr(b'\n', &text[offset..end]).map_or(end, |length| offset + length);
         let line = &text[offset..line_end];
         if !is_blank(line) {
-            match event(line, &names) {
+            match event(line, offset, &names) {
                 Ok(event) => events.push(Ok((offset, event))),
                 Err((diagnostic, is_syntax)) => {
                     let is_torn = is_syntax && text.get(line_end + 1..).is_none_or(is_blank);
-                    let diagnostic =
-                        Diagnostic { offset: offset + diagnostic.offset, ..diagnostic };
                     events.push(Err(BadLine { diagnostic, is_torn, is_syntax }));
                     break;
                 }
@@ -63,12 +61,16 @@ fn events_between(text: &[u8], start: usize, end: usize) -> Vec<Line> {
     events
 }
 
-/// Parses one line. The error includes whether it is a syntax error.
-fn event(line: &[u8], names: &Names) -> Result<(Event, Recorded), (Diagnostic, bool)> {
+/// Parses the line at `offset`. The error includes whether it is a syntax error.
+fn event(
+    line: &[u8],
+    offset: usize,
+    names: &Names,
+) -> Result<(Event, Recorded), (Diagnostic, bool)> {
     let line = std::str::from_utf8(line)
-        .map_err(|error| (Diagnostic::new(error.valid_up_to(), "expected UTF-8"), true))?;
+        .map_err(|error| (Diagnostic::new(offset + error.valid_up_to(), "expected UTF-8"), true))?;
     read_all(line, |json| json.deserialize_map(EventSeed { names }))
-        .map_err(|error| (message::diagnostic(&error, line, "line"), !error.is_data()))
+        .map_err(|error| (message::diagnostic(&error, line, offset, "line"), !error.is_data()))
 }
 
 fn is_blank(bytes: &[u8]) -> bool {

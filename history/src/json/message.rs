@@ -2,13 +2,19 @@
 
 use crate::diagnostic::{Diagnostic, visible};
 
-/// Converts an error in `text`. `whole` names the text in messages: "line" or "file".
-pub(super) fn diagnostic(error: &serde_json::Error, text: &str, whole: &str) -> Diagnostic {
+/// Converts an error in `text`, which begins at the offset `start` of its file. `whole` names the
+/// text in messages: "line" or "file".
+pub(super) fn diagnostic(
+    error: &serde_json::Error,
+    text: &str,
+    start: usize,
+    whole: &str,
+) -> Diagnostic {
     let offset = offset(error, text);
     let message = error.to_string();
     // Drop serde_json's position, which is relative to `text`.
     let message = message.rfind(" at line ").map_or(message.as_str(), |end| &message[..end]);
-    Diagnostic::new(offset, reworded(message, &text[offset..], whole))
+    Diagnostic::new(start + offset, reworded(message, &text[offset..], whole))
 }
 
 /// Returns the byte offset of an error. serde_json counts lines and byte columns from 1; column 0
@@ -17,13 +23,8 @@ fn offset(error: &serde_json::Error, text: &str) -> usize {
     if error.is_eof() {
         return text.len();
     }
-    let before = error.line().saturating_sub(1);
-    let line_start = match before {
-        0 => 0,
-        _ => memchr::memchr_iter(b'\n', text.as_bytes())
-            .nth(before - 1)
-            .map_or(text.len(), |end| end + 1),
-    };
+    let lines_before = text.split_inclusive('\n').take(error.line().saturating_sub(1));
+    let line_start: usize = lines_before.map(str::len).sum();
     let offset = (line_start + error.column().saturating_sub(1)).min(text.len());
     // Round down to a character boundary.
     (0..=offset).rev().find(|offset| text.is_char_boundary(*offset)).unwrap_or(0)

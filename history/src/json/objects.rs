@@ -7,15 +7,15 @@ use super::{Json, message, read_first};
 use crate::diagnostic::{Diagnostic, unexpected};
 use crate::parts::{PART_BYTES, Part, probable_starts, read_items};
 
-/// Parses the objects from `offset` with `read`, and returns them with their offsets, up to the
+/// Parses the objects from `offset` with `parse`, and returns them with their offsets, up to the
 /// first error. `object` describes the expected object in error messages. Each part that is parsed
 /// in parallel gets its own `state`.
-pub(crate) fn read_all<'a, S, T: Send>(
-    text: &'a str,
+pub(crate) fn read_all<S, T: Send>(
+    text: &str,
     offset: usize,
     object: &'static str,
     state: impl Fn() -> S + Sync,
-    read: impl Fn(&mut Objects<'a>, &mut S) -> Result<T, Diagnostic> + Sync,
+    parse: impl Fn(&mut Json<'_>, &mut S) -> serde_json::Result<T> + Sync,
 ) -> impl Iterator<Item = Result<(usize, T), Diagnostic>> {
     let frame =
         if text[offset..].trim_start().starts_with('[') { Frame::Opened } else { Frame::Stream };
@@ -30,7 +30,7 @@ pub(crate) fn read_all<'a, S, T: Send>(
             (objects, state()),
             end,
             |(objects, _)| Ok(objects.is_at_object()?.then_some(objects.offset)),
-            |(objects, state)| read(objects, state),
+            |(objects, state)| objects.parse(|json| parse(json, &mut *state)),
         )
     })
 }
@@ -43,10 +43,10 @@ fn beginning(text: &[u8]) -> Option<&[u8]> {
 }
 
 /// A sequential reader of objects.
-pub(crate) struct Objects<'a> {
+struct Objects<'a> {
     text: &'a str,
     /// The current byte offset.
-    pub(crate) offset: usize,
+    offset: usize,
     object: &'static str,
     frame: Frame,
 }
@@ -66,7 +66,7 @@ enum Frame {
     Ended,
 }
 
-impl<'a> Objects<'a> {
+impl Objects<'_> {
     /// Advances to the next object, and returns whether there is one.
     fn is_at_object(&mut self) -> Result<bool, Diagnostic> {
         if self.frame == Frame::Unknown {
@@ -104,15 +104,13 @@ impl<'a> Objects<'a> {
     }
 
     /// Deserializes the next object.
-    pub(crate) fn parse<T>(
+    fn parse<T>(
         &mut self,
         parse: impl FnMut(&mut Json<'_>) -> serde_json::Result<T>,
     ) -> Result<T, Diagnostic> {
         let rest = &self.text[self.offset..];
-        let (value, length) = read_first(rest, parse).map_err(|error| {
-            let diagnostic = message::diagnostic(&error, rest, "file");
-            Diagnostic { offset: self.offset + diagnostic.offset, ..diagnostic }
-        })?;
+        let (value, length) = read_first(rest, parse)
+            .map_err(|error| message::diagnostic(&error, rest, self.offset, "file"))?;
         self.offset += length;
         Ok(value)
     }

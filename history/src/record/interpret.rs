@@ -173,8 +173,7 @@ impl Interpreter<'_> {
 
     fn take_process(&self, record: &mut Record) -> Result<Option<Process>, String> {
         let Some(name) = record.take(Role::Process) else { return Ok(None) };
-        let named =
-            name.as_name().map(|name| Process::called(name, |name| self.names.intern(name)));
+        let named = name.as_name().map(|name| Process::called(name, &self.names));
         let process = named.or_else(|| unsigned(&name).map(Process::Client));
         process.map(Some).ok_or_else(|| {
             format!("expected a process: an integer from 0 or a name, found {}", visible(&name))

@@ -22,13 +22,11 @@ enum Action {
     Invoke,
     Effect(Call),
     Complete(Call),
-    /// The effect of a call that has already timed out.
-    LateEffect(Call),
 }
 
 struct Client {
     process: u64,
-    /// The response to the pending call.
+    /// The response to the pending call. A call that times out gets none.
     response: Option<Response>,
 }
 
@@ -75,10 +73,10 @@ impl Clients {
                 Action::Invoke if self.invoked == self.operations => {}
                 Action::Invoke => self.invoke(now_ns, client, &mut object),
                 Action::Effect(call) => {
-                    self.clients[client].response = Some(object.take_effect(&call))
-                }
-                Action::LateEffect(call) => {
-                    object.take_effect(&call);
+                    let response = object.take_effect(&call);
+                    if call.outcome == PlannedOutcome::Completes {
+                        self.clients[client].response = Some(response);
+                    }
                 }
                 Action::Complete(call) => self.complete(now_ns, client, &call, &mut object),
             }
@@ -119,7 +117,7 @@ impl Clients {
                     effect_ns + MAX_ONE_WAY_NS,
                     LATE_FACTOR * MAX_ONE_WAY_NS,
                     client,
-                    Action::LateEffect(call),
+                    Action::Effect(call),
                 );
             }
             PlannedOutcome::CrashesWithoutEffect => {}
@@ -136,9 +134,7 @@ impl Clients {
     ) {
         let now_ns = self.tick(now_ns);
         let Client { process, response } = &mut self.clients[client];
-        let returned = response.take();
-        let returned = if call.outcome == PlannedOutcome::Completes { returned } else { None };
-        self.writer.complete(now_ns, *process, call, returned);
+        self.writer.complete(now_ns, *process, call, response.take());
         if call.outcome != PlannedOutcome::Completes {
             *process = self.next_process;
             self.next_process += 1;

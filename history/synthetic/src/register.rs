@@ -57,7 +57,6 @@ pub(crate) struct Register {
     last_unique_value: i64,
     /// The value of the last completed write on [`KEY`].
     last_written: i64,
-    invoked: usize,
     /// The number of pending operations that write [`STALE_VALUE`] to [`KEY`].
     pending_stale_writes: usize,
     stage: ViolationStage,
@@ -72,7 +71,6 @@ impl Register {
             current_values: vec![0; recipe.keys],
             last_unique_value: recipe.keys as i64,
             last_written: 0,
-            invoked: 0,
             pending_stale_writes: 0,
             stage: recipe.prepared_from().map_or(ViolationStage::Never, ViolationStage::From),
         }
@@ -105,16 +103,17 @@ impl Register {
         )
     }
 
-    fn advance(&mut self) {
+    /// Advances the violation, when `invoked` operations have been invoked.
+    fn advance(&mut self, invoked: usize) {
         match self.stage {
-            ViolationStage::From(from) if self.invoked >= from => {
+            ViolationStage::From(from) if invoked >= from => {
                 let value =
                     if self.values == Values::Unique { self.last_written } else { STALE_VALUE };
                 self.stage = ViolationStage::Clearing { value };
-                self.advance();
+                self.advance(invoked);
             }
             ViolationStage::Clearing { value } if self.pending_stale_writes == 0 => {
-                self.stage = ViolationStage::Overwriting { value, after: self.invoked };
+                self.stage = ViolationStage::Overwriting { value, after: invoked };
             }
             _ => {}
         }
@@ -142,9 +141,7 @@ impl SimulatedObject for Register {
     }
 
     fn invoke(&mut self, number: usize, rng: &mut Rng) -> Call {
-        self.invoked = number - 1;
-        self.advance();
-        self.invoked = number;
+        self.advance(number - 1);
         let key = rng.random_range(0..self.current_values.len());
         let is_read = rng.random_range(0..if self.has_cas { 3 } else { 2 }) == 0;
         let outcome = PlannedOutcome::random(is_read, self.crashed_per_mille, rng);

@@ -173,8 +173,9 @@ fn the_format_is_detected_from_the_content() {
         assert_eq!(report.format, format, "{text}");
     }
     for format in Format::ALL {
-        let report = read_bytes(format.example().as_bytes(), "x", &ReadOptions::default()).unwrap();
-        assert_eq!(report.format, *format, "{}", format.example());
+        let example = crate::support::example(*format);
+        let report = read_bytes(example.as_bytes(), "x", &ReadOptions::default()).unwrap();
+        assert_eq!(report.format, *format, "{example}");
     }
     assert!(error_of(r#"[{"type":"ok","f"#).starts_with("h:1:17: expected the rest of a string"));
     assert!(

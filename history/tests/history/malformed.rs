@@ -187,7 +187,7 @@ fn malformed_input_gets_an_error_or_a_warning_with_its_position() {
 #[test]
 fn invalid_utf8_and_unbounded_nesting_are_refused_in_every_format() {
     for format in Format::ALL {
-        let valid = format.example().as_bytes();
+        let valid = crate::support::example(*format).as_bytes();
         let wrong = [valid, b"\n{\"\xff\"}\n", valid].concat();
         let error = read(&wrong, *format).expect_err("invalid UTF-8").to_string();
         assert!(error.starts_with("h:2:3: expected UTF-8"), "{format}: {error}");

@@ -3,13 +3,44 @@
 
 use std::io::{self, Write};
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
 use labrys_history::{
-    Clock, Draft, Event, EventKind, ManualClock, MonotonicClock, Problem, Process, ReadOptions,
-    RecordError, Recorder, Sink, Value, read_history,
+    Clock, Draft, Event, EventKind, MonotonicClock, Problem, Process, ReadOptions, RecordError,
+    Recorder, Sink, Value, read_history,
 };
+
+/// A manually advanced clock.
+#[derive(Debug, Default)]
+struct ManualClock {
+    now_ns: AtomicU64,
+}
+
+impl ManualClock {
+    /// Returns a clock that reads `now_ns`.
+    fn at(now_ns: u64) -> ManualClock {
+        ManualClock { now_ns: AtomicU64::new(now_ns) }
+    }
+
+    /// Sets the time. It may go backwards: a [`Recorder`] keeps timestamps
+    /// monotonic.
+    fn set(&self, now_ns: u64) {
+        self.now_ns.store(now_ns, Ordering::SeqCst);
+    }
+
+    /// Advances the time by `by_ns`.
+    fn advance(&self, by_ns: u64) {
+        self.now_ns.fetch_add(by_ns, Ordering::SeqCst);
+    }
+}
+
+impl Clock for ManualClock {
+    fn now_ns(&self) -> u64 {
+        self.now_ns.load(Ordering::SeqCst)
+    }
+}
 
 fn read(path: &Path) -> Vec<Event> {
     let report =

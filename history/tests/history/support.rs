@@ -58,3 +58,21 @@ pub fn up_to_cases(full: u32) -> proptest::test_runner::Config {
     let is_long_run = std::env::var_os("LABRYS_READER_CASES").is_some();
     proptest::test_runner::Config::with_cases(if is_long_run { full } else { full / 10 })
 }
+
+/// Returns a sample first line of a file in `format`.
+pub fn example(format: Format) -> &'static str {
+    match format {
+        Format::JsonLines => {
+            r#"{"index":0,"time_ns":0,"process":0,"kind":"invoke","f":"write","value":1}"#
+        }
+        Format::Edn => "{:process 0, :type :invoke, :f :write, :value 1}",
+        Format::Json => r#"{"process":0,"type":"invoke","f":"write","value":1}"#,
+        Format::Csv => "process,type,f,value",
+        Format::JepsenLog => "0 :invoke :write 1",
+        Format::Porcupine => {
+            r#"{"ClientId":0,"Input":{"f":"read"},"Call":1,"Output":{"value":3},"Return":2}"#
+        }
+        Format::Awdit => "w 0 1",
+        Format::Plume => "w(0,1,0,0)",
+    }
+}

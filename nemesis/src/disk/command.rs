@@ -48,7 +48,18 @@ pub(crate) enum DiskAction {
         seed: u64,
     },
     /// Fires once, when the daemon or one of its descendants reaches the I/O point.
-    AtPoint { point: String, action: PointAction, process: ProcessIdentity, seed: u64 },
+    AtPoint(Armed),
+}
+
+/// A fault that fires when an I/O point is reached.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Armed {
+    pub point: String,
+    pub action: PointAction,
+    /// Only this daemon, its successors and their descendants trigger the fault.
+    pub process: ProcessIdentity,
+    /// Determines which unsynced data survives a power cut.
+    pub seed: u64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

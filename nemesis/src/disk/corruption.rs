@@ -188,12 +188,9 @@ fn revert_sector(
         );
         let from = past.offset.max(sector * SECTOR_BYTES);
         let to = (past.offset + past.length).min((sector + 1) * SECTOR_BYTES);
-        let original =
-            volume.read(*ino, from, usize::try_from(to - from).map_err(io::Error::other)?)?;
-        let before = |at: u64| {
-            usize::try_from(at - past.offset).ok().and_then(|at| past.old.get(at)).copied()
-        };
-        let replacement: Vec<u8> = (from..to).map(|at| before(at).unwrap_or(0)).collect();
+        let original = volume.read(*ino, from, (to - from) as usize)?;
+        let before = |at: u64| past.old.get((at - past.offset) as usize).copied().unwrap_or(0);
+        let replacement: Vec<u8> = (from..to).map(before).collect();
         if original != replacement {
             return Ok(vec![CorruptedRange { ino: *ino, offset: from, original, replacement }]);
         }

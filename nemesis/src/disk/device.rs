@@ -11,11 +11,12 @@ use nix::errno::Errno;
 use nix::libc::{FALLOC_FL_KEEP_SIZE, FALLOC_FL_PUNCH_HOLE, FALLOC_FL_ZERO_RANGE};
 use rustc_hash::FxHashMap;
 
+use super::command::Armed;
 use super::corruption::CorruptedRange;
 use super::faults::{ActiveFaults, Failure, Operation};
 use super::held::HeldPages;
 use super::names::Ino;
-use super::points::{self, Armed, Points};
+use super::points::{self, Points};
 use super::time::Time;
 use super::tree::DirectoryEntry;
 use super::volume::{Scope, Sync, Volume};

@@ -182,17 +182,8 @@ impl Ext4 {
         }
         let image = self.image.to_string_lossy();
         let directory = self.directory.to_string_lossy();
-        let mut last_error = None;
-        let mounted = TIMEOUTS.wait_for(|| {
-            last_error =
-                run("mount", &["-t", "ext4", "-o", OPTIONS, "--", &image, &directory]).err();
-            Ok::<_, io::Error>(last_error.is_none().then_some(()))
-        })?;
-        if mounted.is_none() {
-            return Err(
-                last_error.unwrap_or_else(|| io::Error::other("the ext4 image cannot be mounted"))
-            );
-        }
+        TIMEOUTS
+            .retry(|| run("mount", &["-t", "ext4", "-o", OPTIONS, "--", &image, &directory]))?;
         self.is_mounted = true;
         self.enable_direct_io();
         Ok(())
@@ -322,7 +313,8 @@ fn shut_down(directory: &File) -> io::Result<()> {
     nix::ioctl_read!(going_down, b'X', 125, u32);
     let mut how = NO_LOG_FLUSH;
     // SAFETY: the pointer is to a live `u32`, which the kernel only reads.
-    unsafe { going_down(directory.as_raw_fd(), &raw mut how) }.map_err(io::Error::from).map(drop)
+    unsafe { going_down(directory.as_raw_fd(), &raw mut how) }?;
+    Ok(())
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Write as _;
 
+use labrys_faults::lines;
 use labrys_faults::types::DiskFault;
 use nix::errno::Errno;
 
@@ -73,13 +74,14 @@ impl ActiveFaults {
 
     /// Returns the delay of a sync: the maximum over the active faults.
     pub fn sync_delay_ms(&mut self) -> u64 {
-        let slow = |(id, fault): (&u64, &DiskFault)| match fault {
-            DiskFault::SlowSyncMs(ms) => Some((*id, *ms)),
-            _ => None,
-        };
-        let slow: Vec<(u64, u64)> = self.active.iter().filter_map(slow).collect();
-        slow.iter().for_each(|(id, _)| self.count(*id));
-        slow.iter().map(|(_, ms)| *ms).max().unwrap_or(0)
+        let mut delay_ms: u64 = 0;
+        for (id, fault) in &self.active {
+            if let DiskFault::SlowSyncMs(ms) = fault {
+                *self.operations.entry(*id).or_default() += 1;
+                delay_ms = delay_ms.max(*ms);
+            }
+        }
+        delay_ms
     }
 
     /// Returns the injected failure of an operation by `thread`, if any.
@@ -94,27 +96,26 @@ impl ActiveFaults {
     }
 
     pub fn record_hit(&mut self, fault_id: u64, thread: u32) {
-        self.count(fault_id);
-        self.log_process(DiskError { pid: process_of(thread), fault_id, is_killed: false });
+        self.record(DiskError { pid: process_of(thread), fault_id, is_killed: false });
     }
 
     pub fn record_kill(&mut self, fault_id: u64, pid: i32) {
-        self.count(fault_id);
-        self.log_process(DiskError { pid, fault_id, is_killed: true });
+        self.record(DiskError { pid, fault_id, is_killed: true });
     }
 
     pub fn count(&mut self, fault_id: u64) {
         *self.operations.entry(fault_id).or_default() += 1;
     }
 
-    /// Logs a process that a fault has hit. The entry is written before the process sees the I/O
-    /// error, so it is already there if the process exits because of that error.
-    fn log_process(&mut self, error: DiskError) {
-        if self.affected.insert(error) {
-            let line = serde_json::to_string(&error).expect("numbers and a flag serialize") + "\n";
-            if let Err(error) = self.errors.write_all(line.as_bytes()) {
-                eprintln!("cannot record a process that got a disk error: {error}");
-            }
+    /// Counts an operation and logs its process. The entry is written before the process sees the
+    /// I/O error, so it is already there if the process exits because of that error.
+    fn record(&mut self, error: DiskError) {
+        self.count(error.fault_id);
+        if self.affected.insert(error)
+            && let Err(error) =
+                lines::render(&error).and_then(|line| self.errors.write_all(line.as_bytes()))
+        {
+            eprintln!("cannot record a process that got a disk error: {error}");
         }
     }
 }

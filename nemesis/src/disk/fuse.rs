@@ -24,7 +24,7 @@ use super::device::Disk;
 use super::faults::ActiveFaults;
 use super::mount::Mounted;
 use super::names::Ino;
-use super::points::{Armed, Points};
+use super::points::Points;
 use super::process::Backend;
 use super::shared::Shared;
 use super::time::Time;
@@ -257,10 +257,8 @@ impl Disk {
                     DiskOutcome::Corrupted { file, offset, bytes }
                 })
             }
-            DiskAction::AtPoint { point, action, process, seed } => {
-                let armed =
-                    Armed { point: point.clone(), action: *action, process: *process, seed: *seed };
-                self.points.armed.insert(fault_id, armed);
+            DiskAction::AtPoint(armed) => {
+                self.points.armed.insert(fault_id, armed.clone());
                 Ok(DiskOutcome::Active)
             }
             DiskAction::Fault { fault, .. } => {

@@ -37,7 +37,7 @@ mod volume;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use command::{DiskAction, DiskOutcome, DiskResponse};
+pub(crate) use command::{Armed, DiskAction, DiskOutcome, DiskResponse};
 pub use command::{DiskError, errors_file, points_file};
 pub use process::run_disk;
 pub(crate) use remote::DiskClient;

@@ -16,6 +16,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rustc_hash::FxHashMap;
 
+use super::command::Armed;
 use super::time::Time;
 use crate::connections::Connections;
 use crate::cpu_limiter::send;
@@ -27,17 +28,6 @@ const MAX_POINTS: usize = 10_000;
 
 /// Minimum time between two entries for the same point in the log of points.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A fault that fires when an I/O point is reached.
-#[derive(Clone, Debug)]
-pub(super) struct Armed {
-    pub point: String,
-    pub action: PointAction,
-    /// Only this daemon, its successors and their descendants trigger the fault.
-    pub process: ProcessIdentity,
-    /// Determines which unsynced data survives a power cut.
-    pub seed: u64,
-}
 
 #[derive(Debug)]
 pub(super) struct Points {

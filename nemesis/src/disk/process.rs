@@ -14,7 +14,6 @@ use super::command::{DiskCommand, DiskResponse};
 use super::ext4::Ext4;
 use super::fuse::Fuse;
 use super::time::Time;
-use crate::cpu_limiter::this_process;
 use crate::files::{answer, read_command};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(4);
@@ -50,7 +49,7 @@ pub fn run_disk(command_file: &Path) -> Result<(), FileError> {
     let first = first.ok_or_else(|| FileError::new(command_file, "the file is missing"))?;
     let mut disk =
         mount(command_file, &first).map_err(|error| FileError::new(&first.directory, error))?;
-    let real = this_process();
+    let real = ProcessIdentity::of_this_process();
     let is_supervised = first.is_supervised;
     let process = if is_supervised { ProcessIdentity { start_ticks: 0, ..real } } else { real };
     let mut response = DiskResponse { process: Some(process), ..DiskResponse::default() };

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use labrys_faults::types::DiskKind;
-use labrys_host::{Host, HostError, ProcessState};
+use labrys_host::{Host, HostError};
 use labrys_simulator::control::{Request, request};
 use labrys_sort::InsertAll as _;
 
@@ -110,7 +110,7 @@ pub fn start_disk(
     remove(host, command_file)?;
     // Best-effort cleanup; the mount error is the one to report.
     let _ = disk.detach(directory);
-    Err(failed(host, "mount the fault-injecting disk", why))
+    Err(disk.error("mount the fault-injecting disk", why))
 }
 
 /// Unmounts a disk, even if its process has died. The visible content remains in the directory.
@@ -130,15 +130,6 @@ pub fn stop_disk(
     }
     disk.detach(directory)?;
     remove(host, &answer_file(command_file))
-}
-
-fn failed(host: &dyn Host, command: &str, detail: String) -> HostError {
-    HostError::Command {
-        host: host.name().to_owned(),
-        exit_code: None,
-        command: command.to_owned(),
-        detail,
-    }
 }
 
 impl DiskClient<'_> {
@@ -179,7 +170,7 @@ impl DiskClient<'_> {
         })?;
         answer.ok_or_else(|| {
             let why = format!("no response within {} ms", timeouts.settle_ms);
-            failed(self.host, "send a command to the disk", why)
+            self.error("send a command to the disk", why)
         })
     }
 
@@ -187,7 +178,7 @@ impl DiskClient<'_> {
         let Some(process) = self.answer()?.and_then(|answer| answer.process) else {
             return Ok(false);
         };
-        Ok(self.host.process_state(process)? != ProcessState::Gone)
+        Ok(!self.host.is_gone(process)?)
     }
 
     /// Unmounts the disk regardless of the state of its process, leaving the visible content in the
@@ -196,25 +187,31 @@ impl DiskClient<'_> {
         let mount_point = directory.to_string_lossy();
         let image = image_file(&self.command_file);
         let image = image.to_string_lossy();
-        let script = UNPACK_IMAGE;
-        let unpacked =
-            self.host.run_within(UNPACK_TIMEOUT, "sh", &["-c", script, "sh", &mount_point, &image]);
+        let unpacked = self.host.run_within(
+            UNPACK_TIMEOUT,
+            "sh",
+            &["-c", UNPACK_IMAGE, "sh", &mount_point, &image],
+        );
         unpacked.map_err(|error| match error {
             // Omit the script from the message.
             HostError::Command { detail, .. } => {
                 let detail = format!("{detail}; the node's data is in {image}");
-                failed(self.host, "unmount ext4", detail)
+                self.error("unmount ext4", detail)
             }
             error => error,
         })?;
         let script = "grep -q ' labrys-disk ' /proc/self/mountinfo || exit 0; cut -d' ' -f5 \
             /proc/self/mountinfo | while read -r m; do [ \"$(printf '%b' \"$m\")\" = \"$1\" ] && \
             umount -l -- \"$1\"; done; exit 0";
-        self.host.run("sh", &["-c", script, "sh", &directory.to_string_lossy()])?;
+        self.host.run("sh", &["-c", script, "sh", &mount_point])?;
         let store = store_directory(&self.command_file);
         let socket = syncs_socket(&self.command_file);
         self.host.run("rm", &["-rf", "--", &store.to_string_lossy(), &socket.to_string_lossy()])?;
         Ok(())
+    }
+
+    fn error(&self, command: &str, detail: impl ToString) -> HostError {
+        HostError::command(self.host.name(), command, detail)
     }
 
     fn error_output(&self) -> Result<String, HostError> {
@@ -225,7 +222,7 @@ impl DiskClient<'_> {
 
     fn write(&self, command: &DiskCommand) -> Result<(), HostError> {
         let text = serde_json::to_vec(command)
-            .map_err(|error| failed(self.host, "send a command to the disk", error.to_string()))?;
+            .map_err(|error| self.error("send a command to the disk", error))?;
         self.host.write_file(&self.command_file, &text)?;
         self.wake()
     }
@@ -236,9 +233,7 @@ impl DiskClient<'_> {
     }
 
     fn ask_supervisor(&self, what: &Request) -> Result<(), HostError> {
-        request(what)
-            .map(drop)
-            .map_err(|error| failed(self.host, "control the disk", error.to_string()))
+        request(what).map(drop).map_err(|error| self.error("control the disk", error))
     }
 }
 

@@ -61,17 +61,17 @@ impl Injector for Application {
             node.record(Effect::CommandSucceeded { command });
             return Ok(());
         };
-        let unknown = |why: String| {
-            let description = format!("ran `{name}` with an unknown effect: {why}");
-            Effect::Other { description, is_effect: false }
-        };
-        node.record(match (before, read_state(node.host, verify)) {
-            (Some(before), Ok(after)) => Effect::CommandChecked { command, before, after },
+        let unknown =
+            |why: String| node.note(format!("ran `{name}` with an unknown effect: {why}"));
+        match (before, read_state(node.host, verify)) {
+            (Some(before), Ok(after)) => {
+                node.record(Effect::CommandChecked { command, before, after })
+            }
             (None, Ok(after)) => {
                 unknown(format!("the state is {after}, but the earlier state could not be read"))
             }
             (_, Err(error)) => unknown(error.to_string()),
-        });
+        }
         Ok(())
     }
 
@@ -109,7 +109,7 @@ fn read_state(host: &dyn Host, verify: &Verify) -> Result<String, StepError> {
 }
 
 pub(super) fn run(host: &dyn Host, CommandLine(words): &CommandLine) -> Result<String, HostError> {
-    let (program, arguments) =
-        words.split_first().map_or(("", &[][..]), |(program, rest)| (program, rest));
-    host.run(program, &arguments.iter().map(String::as_str).collect::<Vec<_>>())
+    let mut words = words.iter().map(String::as_str);
+    let program = words.next().unwrap_or_default();
+    host.run(program, &words.collect::<Vec<_>>())
 }

@@ -31,24 +31,18 @@ impl Injector for Disk {
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
         let Fault::Disk { fault, .. } = node.fault.resolved else { return Ok(()) };
-        let act = DiskAction::Fault { fault, files: None, seed: seed(node) };
-        let answer = remote(node)?.change_actions(node.run.timeouts, |acts| {
-            acts.insert(node.fault_id(), act);
-        })?;
-        Ok(answer.map(drop).ok_or(GONE)?)
+        begin_action(node, DiskAction::Fault { fault, files: None, seed: seed(node) })?
+            .ok_or(GONE)?;
+        Ok(())
     }
 
     fn verify(&self, node: &Node<'_>) -> StepResult {
-        let outcomes = remote(node)?.answer()?.map(|answer| answer.outcomes).unwrap_or_default();
-        match outcomes.get(&node.fault_id()).cloned() {
+        match outcome(node)? {
             Some(DiskOutcome::Active) => {}
             Some(DiskOutcome::Corrupted { file, offset, bytes }) => {
                 node.record(Effect::DiskCorrupted { file, offset, bytes });
             }
-            Some(DiskOutcome::NothingToCorrupt) => {
-                let description = "had no data that could be corrupted".to_owned();
-                node.record(Effect::Other { description, is_effect: false });
-            }
+            Some(DiskOutcome::NothingToCorrupt) => node.note("had no data that could be corrupted"),
             Some(DiskOutcome::Failed(why)) => return Err(why.into()),
             Some(DiskOutcome::PowerOff | DiskOutcome::PowerLost(_)) | None => {
                 return Err("the disk did not acknowledge the fault".into());
@@ -59,8 +53,7 @@ impl Injector for Disk {
 
     fn undo(&self, node: &Node<'_>) -> StepResult {
         if let Some(answer) = end_action(node)? {
-            let operations = answer.operations.get(&node.fault_id()).copied().unwrap_or(0);
-            node.record_once(Effect::DiskAffected { operations });
+            let operations = record_operations(node, &answer);
             let is_slow =
                 matches!(node.fault.resolved, Fault::Disk { fault: DiskFault::SlowSyncMs(_), .. });
             if operations > 0 && !is_slow {
@@ -77,6 +70,28 @@ impl Injector for Disk {
         }
         node.verify_running()
     }
+}
+
+/// Starts the fault's action on the disk. Returns `None` if the disk process has died.
+pub(super) fn begin_action(
+    node: &Node<'_>,
+    act: DiskAction,
+) -> Result<Option<DiskResponse>, StepError> {
+    Ok(remote(node)?.change_actions(node.run.timeouts, |acts| {
+        acts.insert(node.fault_id(), act);
+    })?)
+}
+
+/// Returns the outcome of the fault's action, if the disk has reported one.
+pub(super) fn outcome(node: &Node<'_>) -> Result<Option<DiskOutcome>, StepError> {
+    Ok(remote(node)?.answer()?.and_then(|mut answer| answer.outcomes.remove(&node.fault_id())))
+}
+
+/// Records and returns the number of operations that the fault has affected.
+pub(super) fn record_operations(node: &Node<'_>, answer: &DiskResponse) -> u64 {
+    let operations = answer.operations.get(&node.fault_id()).copied().unwrap_or(0);
+    node.record_once(Effect::DiskAffected { operations });
+    operations
 }
 
 /// Waits until a daemon that got an error has either exited or completed another sync, so that undo

@@ -56,8 +56,7 @@ impl Injector for Failpoints {
             // The daemon did not list its failpoints. A slow daemon may have set this one anyway,
             // which the hit counter will show.
             Err(error) if !is_exiting(node, process)? => {
-                let description = format!("did not list its failpoints: {error}");
-                node.record(Effect::Other { description, is_effect: false });
+                node.note(format!("did not list its failpoints: {error}"));
             }
             _ => {}
         }
@@ -167,13 +166,9 @@ fn is_exiting(node: &Node<'_>, process: ProcessIdentity) -> Result<bool, StepErr
 
 fn listed(node: &Node<'_>) -> Result<FailpointStatus, StepError> {
     let (failpoint, commands) = failpoint_and_commands(node)?;
-    let output = run(node.host, &commands.list.command)?;
-    let listed = commands
-        .list
-        .find(&output)
-        .and_then(|list| serde_json::from_slice::<Vec<FailpointStatus>>(list.as_bytes()).ok());
-    let found =
-        listed.and_then(|listed| listed.into_iter().find(|listed| listed.name == failpoint.at));
+    let list = commands.list.find(&run(node.host, &commands.list.command)?).unwrap_or_default();
+    let listed: Vec<FailpointStatus> = serde_json::from_slice(list.as_bytes()).unwrap_or_default();
+    let found = listed.into_iter().find(|listed| listed.name == failpoint.at);
     Ok(found.ok_or_else(|| format!("the daemon has no failpoint `{}`", failpoint.at))?)
 }
 

@@ -83,6 +83,12 @@ impl<'a> Node<'a> {
         }
     }
 
+    /// Records an observation that does not count as an effect. `description` completes a sentence
+    /// that starts with the node's name.
+    pub fn note(&self, description: impl Into<String>) {
+        self.record(Effect::Other { description: description.into(), is_effect: false });
+    }
+
     /// Records an effect on any node.
     pub fn record_on(&self, node: &str, effect: Effect) {
         self.report.borrow_mut().observations.push(Observation { node: node.to_owned(), effect });
@@ -127,10 +133,6 @@ impl<'a> Node<'a> {
         Ok((state != ProcessState::Gone).then_some((process, state)))
     }
 
-    pub fn is_gone(&self, process: ProcessIdentity) -> Result<bool, HostError> {
-        Ok(self.host.process_state(process)? == ProcessState::Gone)
-    }
-
     /// Maps an error to `None` if the process has exited.
     pub fn unless_gone<T, E: Into<StepError>>(
         &self,
@@ -139,7 +141,7 @@ impl<'a> Node<'a> {
     ) -> Result<Option<T>, StepError> {
         match result {
             Ok(result) => Ok(Some(result)),
-            Err(_) if self.is_gone(process)? => Ok(None),
+            Err(_) if self.host.is_gone(process)? => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
@@ -184,7 +186,7 @@ impl<'a> Node<'a> {
     /// because of another fault or the shutdown.
     pub fn has_exited(&self, process: ProcessIdentity) -> Result<bool, HostError> {
         Ok(self.should_be_running()
-            && self.is_gone(process)?
+            && self.host.is_gone(process)?
             && self.host.daemon()? == Some(process))
     }
 

@@ -11,7 +11,7 @@ use labrys_host::Signal;
 
 use super::disk;
 use super::injector::{Injector, Node, StepResult};
-use crate::disk::DiskAction;
+use crate::disk::{Armed, DiskAction};
 
 /// Upper limit of `restart-after-ms`. The engine sleeps for that time while it applies the fault,
 /// and cannot handle other faults meanwhile.
@@ -48,11 +48,11 @@ impl Injector for IoPoint {
             (PointAction::Corrupt, Some((_, files))) => {
                 DiskAction::Fault { fault: DiskFault::FlipBit, files: Some(files.to_owned()), seed }
             }
-            _ => DiskAction::AtPoint { point: point.clone(), action: *action, process, seed },
+            _ => {
+                DiskAction::AtPoint(Armed { point: point.clone(), action: *action, process, seed })
+            }
         };
-        let answer = disk::remote(node)?.change_actions(node.run.timeouts, |acts| {
-            acts.insert(node.fault_id(), act);
-        });
+        let answer = disk::begin_action(node, act);
         if restart_after_ms.is_some() {
             node.resume(process)?;
         }
@@ -62,16 +62,13 @@ impl Injector for IoPoint {
     /// Checks the outcome that the disk reported to `apply`. Only a corruption leaves evidence this
     /// early; the other actions have no effect until the daemon reaches the point.
     fn verify(&self, node: &Node<'_>) -> StepResult {
-        let outcomes =
-            disk::remote(node)?.answer()?.map(|answer| answer.outcomes).unwrap_or_default();
-        if outcomes.contains_key(&node.fault_id()) { disk::Disk.verify(node) } else { Ok(()) }
+        if disk::outcome(node)?.is_some() { disk::Disk.verify(node) } else { Ok(()) }
     }
 
     fn undo(&self, node: &Node<'_>) -> StepResult {
         let Fault::IoPoint { action, .. } = node.fault.resolved else { return Ok(()) };
         if let Some(answer) = disk::end_action(node)? {
-            let operations = answer.operations.get(&node.fault_id()).copied().unwrap_or(0);
-            node.record_once(Effect::DiskAffected { operations });
+            let operations = disk::record_operations(node, &answer);
             if let Some((fault_id, lost)) = answer.lost_at_point.clone()
                 && fault_id == node.fault_id()
             {
@@ -81,9 +78,9 @@ impl Injector for IoPoint {
                 disk::wait_for_exit_or_progress(node, &answer)?;
             }
             let killed = disk::remote(node)?.hit_pids(node.fault_id())?;
-            if let Some((process, _)) = node
-                .live_daemon()?
-                .filter(|(process, _)| action.kills() && killed.contains(&process.pid))
+            if let Some((process, _)) = node.live_daemon()?
+                && action.kills()
+                && killed.contains(&process.pid)
             {
                 node.wait_for_exit(process)?;
             }

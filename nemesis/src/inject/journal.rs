@@ -184,16 +184,16 @@ impl Journal {
     /// # Errors
     /// The write failed. The entry does not count then, even if part of it was written.
     pub fn append(&mut self, entry: &Entry) -> Result<(), JournalError> {
-        let write = |journal: &mut Journal| -> std::io::Result<u64> {
-            let line = lines::render(&rewritten(entry, secrets::conceal)?)?;
-            journal.file.set_len(journal.end_bytes)?;
-            journal.file.seek(SeekFrom::Start(journal.end_bytes))?;
-            journal.file.write_all(line.as_bytes())?;
-            journal.file.sync_data()?;
-            Ok(line.len() as u64)
-        };
-        let length_bytes = write(self).map_err(|source| self.failed(source))?;
-        self.end_bytes += length_bytes;
+        self.write(entry).map_err(|source| self.failed(source))
+    }
+
+    fn write(&mut self, entry: &Entry) -> std::io::Result<()> {
+        let line = lines::render(&rewritten(entry, secrets::conceal)?)?;
+        self.file.set_len(self.end_bytes)?;
+        self.file.seek(SeekFrom::Start(self.end_bytes))?;
+        self.file.write_all(line.as_bytes())?;
+        self.file.sync_data()?;
+        self.end_bytes += line.len() as u64;
         Ok(())
     }
 
@@ -252,7 +252,7 @@ fn parse(path: &Path, content: &[u8]) -> Result<JournalState, JournalError> {
             }
             Entry::Daemons { daemons } => state.daemons.extend(daemons),
             Entry::Intent { fault_id, resolved } => {
-                let report = FaultReport { fault_id, ..FaultReport::default() };
+                let report = FaultReport::new(fault_id);
                 state.outstanding.insert(fault_id, ActiveFault { resolved, report });
             }
             Entry::Applied { fault_id, evidence } => {

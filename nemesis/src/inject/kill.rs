@@ -63,12 +63,11 @@ fn resume_successor(node: &Node<'_>) -> StepResult {
     // One that still seems to run may have a SIGSTOP pending.
     node.resume(process)?;
     if node.earlier().any(|effect| matches!(effect, Effect::ProcessKilled { .. })) {
-        let description = if state == ProcessState::Stopped {
+        node.note(if state == ProcessState::Stopped {
             "was restarted by its service manager, and kept stopped"
         } else {
             "was running again before the fault ended"
-        };
-        node.record(Effect::Other { description: description.to_owned(), is_effect: false });
+        });
     }
     Ok(())
 }

@@ -8,7 +8,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::sync::PoisonError;
 
 use labrys_faults::types::{Cut, Effect, Fault, Link, PartitionShape};
 use labrys_host::{CLIENTS, Firewall, Host};
@@ -16,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::firewall::{Action, Counter, End, Ports, Protocol, Removed, Rule, Rules};
 use super::injector::{Injector, Node, StepError, StepResult};
+use super::state::lock;
 use super::traffic::{LinkRule, addresses_of, incoming, shared_network};
 use super::{network, partition};
 use crate::connections::{Activity, activity_of};
@@ -151,13 +151,12 @@ fn open_taps(node: &Node<'_>) {
     if !network.is_container {
         pids.push(std::process::id().cast_signed());
     }
-    let mut taps = node.run.taps.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut taps = lock(&node.run.taps);
     for link in cut.links.iter().filter(|link| link.to == node.name && !cut.payload_only) {
         match Tap::open(&pids, &incoming(node.run, network, link)) {
             Ok(tap) => drop(taps.insert((node.fault_id(), link.clone()), tap)),
             Err(error) => {
-                let description = format!("was not watched for packets past its firewall: {error}");
-                node.record(Effect::Other { description, is_effect: false });
+                node.note(format!("was not watched for packets past its firewall: {error}"))
             }
         }
     }
@@ -165,7 +164,7 @@ fn open_taps(node: &Node<'_>) {
 
 /// Ends [`open_taps`]. Returns the senders whose packets have arrived.
 fn close_taps(node: &Node<'_>) -> BTreeSet<String> {
-    let mut taps = node.run.taps.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut taps = lock(&node.run.taps);
     let mut crossed = BTreeSet::new();
     taps.retain(|(fault_id, link), tap| {
         let is_own = *fault_id == node.fault_id() && link.to == node.name;
@@ -189,10 +188,7 @@ fn examine_connections<'c>(
     let cut_for_ms = machine_us().saturating_sub(cut_at_us) / 1_000;
     let (connections, is_complete) = activity_of(serving_processes(node));
     if !is_complete {
-        let description =
-            "was not checked for data past its firewall, which needs Linux 5.6 and ptrace"
-                .to_owned();
-        node.record(Effect::Other { description, is_effect: false });
+        node.note("was not checked for data past its firewall, which needs Linux 5.6 and ptrace");
     }
     let is_of_client = |connection: &Activity| {
         shared_network(node.run, node.name).is_some_and(|network| {

@@ -117,10 +117,13 @@ fn command_file(node: &Node<'_>) -> Result<PathBuf, StepError> {
 
 /// Checks that the packet process can be started, if it is needed.
 pub(super) fn check_packet_program(node: &Node<'_>) -> StepResult {
-    if queued_fault(node).is_some() && node.run.programs.packets.is_empty() {
+    if queued_fault(node).is_none() {
+        return Ok(());
+    }
+    if node.run.programs.packets.is_empty() {
         return Err("packets cannot be delayed here: no packet program is configured".into());
     }
-    if queued_fault(node).is_some() { command_file(node).map(drop) } else { Ok(()) }
+    command_file(node).map(drop)
 }
 
 /// Starts the packet process if it is needed and not running, and waits until it has bound its
@@ -187,10 +190,8 @@ pub(super) fn has_queue(node: &Node<'_>) -> Result<bool, StepError> {
     // The file is missing until the first queue loads the kernel module.
     let queues = read(node.host, &Path::new(NETWORK_FILES).join("netfilter/nfnetlink_queue"))?;
     let queues = String::from_utf8(queues.unwrap_or_default())?;
-    let numbers = [queue_number(node), corrupt_queue_number(node)].map(|number| number.to_string());
-    let is_ours = |line: &str| {
-        let first = line.split_ascii_whitespace().next();
-        numbers.iter().any(|number| first == Some(number))
-    };
-    Ok(queues.lines().any(is_ours))
+    let ours = [queue_number(node), corrupt_queue_number(node)];
+    let mut bound =
+        queues.lines().filter_map(|line| line.split_ascii_whitespace().next()?.parse::<u16>().ok());
+    Ok(bound.any(|number| ours.contains(&number)))
 }

@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use labrys_faults::types::{Cut, Link, PartitionShape, Quantity, Target, largest_minority};
+use labrys_faults::types::{Cut, Link, Nodes, PartitionShape, Quantity, Target, largest_minority};
 use labrys_host::CLIENTS;
 use labrys_seed::Rng;
 use labrys_sort::SharedSort as _;
@@ -19,211 +19,148 @@ use rand::Rng as _;
 use super::firewall::{Payload, Rule};
 use super::injector::{Node, StepError};
 use super::traffic::{self, LinkRule};
-use super::view::{Positions, View, names, shuffled, targets};
+use super::view::{View, names, shuffled, targets};
 
 /// Chooses the links that a partition of this shape cuts. Pure; O(n²) for n nodes.
 pub(super) fn cut(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Cut {
+    let clients = [CLIENTS.to_owned()];
+    let mut nodes_of = |target: &Target| names(&targets(target, view, rng), &view.nodes);
+    let cut = match shape {
+        PartitionShape::Links(links) | PartitionShape::DataLinks(links) => listed(links, view),
+        PartitionShape::ClientRequests(target) => one_way(&clients, &nodes_of(target)),
+        PartitionShape::ClientReplies(target) => one_way(&nodes_of(target), &clients),
+        PartitionShape::ClientLinks(target) => both_ways(&clients, &nodes_of(target)),
+        _ if view.nodes.len() < 2 => nothing(),
+        _ => between_nodes(shape, view, rng),
+    };
     let payload_only =
         matches!(shape, PartitionShape::InboundData(_) | PartitionShape::DataLinks(_));
-    if let PartitionShape::Links(links) | PartitionShape::DataLinks(links) = shape {
-        let exists = |name: &String| view.nodes.contains(name) || name == CLIENTS;
-        let known = |link: &&Link| exists(&link.from) && exists(&link.to);
-        let links: Vec<Link> = links.iter().filter(known).cloned().collect();
-        let words = links.iter().map(|link| format!("{} -x-> {}", link.from, link.to));
-        let description = words.collect::<Vec<_>>().join(", ");
-        return Cut { description, links, payload_only };
-    }
-    let sides = sides(shape, view, rng);
-    Cut {
-        description: sides.description(&view.nodes),
-        links: sides.links(&view.nodes),
-        payload_only,
-    }
+    Cut { payload_only, ..cut }
 }
 
-/// The topology of a resolved partition.
-enum Sides {
-    /// No link is cut.
-    Nothing,
-    /// Two disconnected sides.
-    Two(Positions, Positions),
-    /// Two disconnected sides, and a node that is connected to both.
-    Bridge(Positions, usize, Positions),
-    /// Nodes in ring order, and the distances at which they are connected.
-    Ring(Vec<usize>, BTreeSet<usize>),
-    /// Packets from the first side to the second are dropped.
-    OneWay(Positions, Positions),
-    /// Client requests to the nodes in `requests` are dropped, and so are replies from the nodes in
-    /// `replies`.
-    Clients { requests: Positions, replies: Positions },
+/// Cuts those of `links` whose ends exist.
+fn listed(links: &[Link], view: &View) -> Cut {
+    let exists = |name: &String| view.nodes.contains(name) || name == CLIENTS;
+    let known = |link: &&Link| exists(&link.from) && exists(&link.to);
+    let links: Vec<Link> = links.iter().filter(known).cloned().collect();
+    let words = links.iter().map(|link| format!("{} -x-> {}", link.from, link.to));
+    Cut { description: words.collect::<Vec<_>>().join(", "), links, payload_only: false }
 }
 
-impl Sides {
-    fn links(&self, nodes: &[String]) -> Vec<Link> {
-        let mut links = BTreeSet::new();
-        let mut add = |from: usize, to: usize| {
-            links.insert(Link { from: nodes[from].clone(), to: nodes[to].clone() });
-        };
-        match self {
-            Sides::Nothing => {}
-            Sides::Two(left, right) | Sides::Bridge(left, _, right) => {
-                pairs(left, right, |one, other| {
-                    add(one, other);
-                    add(other, one);
-                })
-            }
-            Sides::OneWay(left, right) => pairs(left, right, add),
-            Sides::Clients { requests, replies } => {
-                let name = |position: &usize| nodes[*position].clone();
-                links.extend(
-                    requests.iter().map(|to| Link { from: CLIENTS.to_owned(), to: name(to) }),
-                );
-                links.extend(
-                    replies.iter().map(|from| Link { from: name(from), to: CLIENTS.to_owned() }),
-                );
-            }
-            Sides::Ring(ring, distances) => {
-                for (from, from_node) in ring.iter().enumerate() {
-                    for (to, to_node) in ring.iter().enumerate() {
-                        let distance = from.abs_diff(to).min(ring.len() - from.abs_diff(to));
-                        if distance > 0 && !distances.contains(&distance) {
-                            add(*from_node, *to_node);
-                        }
-                    }
-                }
-            }
-        }
-        links.into_iter().collect()
-    }
-
-    fn description(&self, nodes: &[String]) -> String {
-        let side = |positions: &Positions| names(positions, nodes).join(" ");
-        match self {
-            Sides::Nothing => "nothing to cut".to_owned(),
-            Sides::Two(left, right) => format!("{} | {}", side(left), side(right)),
-            Sides::Bridge(left, bridge, right) => {
-                format!("{} | {} bridged by {}", side(left), side(right), nodes[*bridge])
-            }
-            Sides::OneWay(left, right) => format!("{} -x-> {}", side(left), side(right)),
-            Sides::Clients { requests, replies } => match (requests.is_empty(), replies.is_empty())
-            {
-                (true, true) => "nothing to cut".to_owned(),
-                (false, true) => format!("{CLIENTS} -x-> {}", side(requests)),
-                (true, false) => format!("{} -x-> {CLIENTS}", side(replies)),
-                (false, false) => format!("{CLIENTS} | {}", side(requests)),
-            },
-            Sides::Ring(ring, distances) => {
-                let order: Vec<&str> =
-                    ring.iter().map(|position| nodes[*position].as_str()).collect();
-                let reach: Vec<String> = distances.iter().map(ToString::to_string).collect();
-                format!("ring {}, hearing at distance {}", order.join(" "), reach.join(" "))
-            }
-        }
-    }
-}
-
-fn pairs(left: &Positions, right: &Positions, mut visit: impl FnMut(usize, usize)) {
-    for one in left {
-        for other in right {
-            visit(*one, *other);
-        }
-    }
-}
-
-fn sides(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Sides {
-    let count = view.nodes.len();
-    if let Some(cut) = clients_cut(shape, view, rng) {
-        return cut;
-    }
-    if count < 2 {
-        return Sides::Nothing;
-    }
-    let mut order = shuffled(count, rng);
+/// Divides a cluster of at least two nodes.
+fn between_nodes(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Cut {
+    let mut order = shuffled(view.nodes.len(), rng);
     if let Some(group) = view.random_group(2, rng)
         && rng.random_bool(0.5)
     {
         order.retain(|position| group.contains(position));
     }
     let count = order.len();
-    match shape {
-        PartitionShape::Halves => split(&order, count / 2),
-        PartitionShape::One => split(&order, 1),
+    if *shape == PartitionShape::LeaderMinority {
+        let names = order.iter().map(|position| view.nodes[*position].clone()).collect();
+        let of_group = Target::Of(Quantity::Leader, Box::new(Target::Named(names)));
+        let target = if count == view.nodes.len() { &Target::Leader } else { &of_group };
+        let leader = targets(target, view, rng);
+        order.shared_sort_by_key(|position| !leader.contains(position));
+    }
+    let (first, second) = match shape {
+        PartitionShape::Halves => split(&order, count / 2, view),
+        PartitionShape::One => split(&order, 1, view),
         PartitionShape::MajorityMinority | PartitionShape::LeaderMinority => {
-            if *shape == PartitionShape::LeaderMinority {
-                let names = order.iter().map(|position| view.nodes[*position].clone()).collect();
-                let of_group = Target::Of(Quantity::Leader, Box::new(Target::Named(names)));
-                let leader = targets(
-                    if count == view.nodes.len() { &Target::Leader } else { &of_group },
-                    view,
-                    rng,
-                );
-                order.shared_sort_by_key(|position| !leader.contains(position));
-            }
             let largest = largest_minority(count);
-            split(&order, rng.random_range(largest.min(2)..=largest))
+            split(&order, rng.random_range(largest.min(2)..=largest), view)
         }
+        PartitionShape::MinorityThird => split(&order, (count.div_ceil(3) - 1).max(1), view),
+        PartitionShape::OneWay => split(&order, rng.random_range(1..count), view),
         PartitionShape::Leader => apart(&Target::Leader, view, rng),
-        PartitionShape::Apart(target) => apart(target, view, rng),
-        PartitionShape::Inbound(target) | PartitionShape::InboundData(target) => {
-            one_way(apart(target, view, rng), true)
+        PartitionShape::Apart(target)
+        | PartitionShape::Inbound(target)
+        | PartitionShape::InboundData(target)
+        | PartitionShape::Outbound(target) => apart(target, view, rng),
+        PartitionShape::Bridge | PartitionShape::MajoritiesRing if count == 2 => {
+            split(&order, 1, view)
         }
-        PartitionShape::Outbound(target) => one_way(apart(target, view, rng), false),
-        PartitionShape::MinorityThird => split(&order, (count.div_ceil(3) - 1).max(1)),
-        PartitionShape::Bridge | PartitionShape::MajoritiesRing if count == 2 => split(&order, 1),
-        PartitionShape::Bridge => bridge(&order),
-        PartitionShape::MajoritiesRing if count == 3 => bridge(&order),
-        PartitionShape::MajoritiesRing => Sides::Ring(order, ring_distances(count)),
-        PartitionShape::OneWay => one_way(split(&order, rng.random_range(1..count)), false),
-        // Already handled: explicit links by the caller, and client links at the top of this
-        // function.
+        PartitionShape::Bridge => return bridge(&order, view),
+        PartitionShape::MajoritiesRing if count == 3 => return bridge(&order, view),
+        PartitionShape::MajoritiesRing => return ring(&order, view),
+        // The caller handles these.
         PartitionShape::Links(_)
         | PartitionShape::DataLinks(_)
         | PartitionShape::ClientRequests(_)
         | PartitionShape::ClientReplies(_)
-        | PartitionShape::ClientLinks(_) => Sides::Nothing,
-    }
-}
-
-fn clients_cut(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Option<Sides> {
-    let (requests, replies) = match shape {
-        PartitionShape::ClientRequests(_) => (true, false),
-        PartitionShape::ClientReplies(_) => (false, true),
-        PartitionShape::ClientLinks(_) => (true, true),
-        _ => return None,
+        | PartitionShape::ClientLinks(_) => return nothing(),
     };
-    let chosen_nodes = targets(shape.target()?, view, rng);
-    let nodes_if = |is_cut: bool| if is_cut { chosen_nodes.clone() } else { Positions::new() };
-    Some(Sides::Clients { requests: nodes_if(requests), replies: nodes_if(replies) })
-}
-
-/// Makes a two-sided cut one-way. Drops the packets to the first side if `first_receives_nothing`
-/// is set, and otherwise the packets to the second side.
-fn one_way(cut: Sides, first_receives_nothing: bool) -> Sides {
-    match cut {
-        Sides::Two(first, second) if first_receives_nothing => Sides::OneWay(second, first),
-        Sides::Two(first, second) => Sides::OneWay(first, second),
-        other => other,
+    match shape {
+        PartitionShape::Inbound(_) | PartitionShape::InboundData(_) => one_way(&second, &first),
+        PartitionShape::Outbound(_) | PartitionShape::OneWay => one_way(&first, &second),
+        _ => both_ways(&first, &second),
     }
 }
 
-/// Separates the target from the other nodes.
-fn apart(target: &Target, view: &View, rng: &mut Rng) -> Sides {
-    let apart = targets(target, view, rng);
-    let rest: Positions =
-        (0..view.nodes.len()).filter(|position| !apart.contains(position)).collect();
-    if apart.is_empty() || rest.is_empty() { Sides::Nothing } else { Sides::Two(apart, rest) }
+/// Returns the target's nodes, and the others.
+fn apart(target: &Target, view: &View, rng: &mut Rng) -> (Nodes, Nodes) {
+    let apart = names(&targets(target, view, rng), &view.nodes);
+    view.nodes.iter().cloned().partition(|node| apart.contains(node))
 }
 
-/// Separates the first `at` nodes of `order` from the rest.
-fn split(order: &[usize], at: usize) -> Sides {
-    let (left, right) = order.split_at(at);
-    Sides::Two(left.iter().copied().collect(), right.iter().copied().collect())
+/// Returns the first `at` nodes of `order`, and the rest, each in display order.
+fn split(order: &[usize], at: usize, view: &View) -> (Nodes, Nodes) {
+    let side = |positions: &[usize]| names(&positions.iter().copied().collect(), &view.nodes);
+    (side(&order[..at]), side(&order[at..]))
 }
 
-/// Builds a bridge topology with `order[0]` as the bridge.
-fn bridge(order: &[usize]) -> Sides {
-    let (left, right) = order[1..].split_at((order.len() - 1) / 2);
-    Sides::Bridge(left.iter().copied().collect(), order[0], right.iter().copied().collect())
+/// Disconnects two sides, both of which stay connected to `order[0]`.
+fn bridge(order: &[usize], view: &View) -> Cut {
+    let (left, right) = split(&order[1..], (order.len() - 1) / 2, view);
+    let cut = both_ways(&left, &right);
+    Cut { description: format!("{} bridged by {}", cut.description, view.nodes[order[0]]), ..cut }
+}
+
+/// Places the nodes on a ring in this order, and leaves each connected to a different majority.
+fn ring(order: &[usize], view: &View) -> Cut {
+    let ring: Nodes = order.iter().map(|position| view.nodes[*position].clone()).collect();
+    let distances = ring_distances(ring.len());
+    let mut links = BTreeSet::new();
+    for (from, sender) in ring.iter().enumerate() {
+        for (to, receiver) in ring.iter().enumerate() {
+            let distance = from.abs_diff(to).min(ring.len() - from.abs_diff(to));
+            if distance > 0 && !distances.contains(&distance) {
+                links.insert(Link { from: sender.clone(), to: receiver.clone() });
+            }
+        }
+    }
+    let reach: Vec<String> = distances.iter().map(ToString::to_string).collect();
+    cut_of(format!("ring {}, hearing at distance {}", ring.join(" "), reach.join(" ")), links)
+}
+
+fn one_way(senders: &[String], receivers: &[String]) -> Cut {
+    let description = format!("{} -x-> {}", senders.join(" "), receivers.join(" "));
+    cut_of(description, links_from(senders, receivers))
+}
+
+fn both_ways(left: &[String], right: &[String]) -> Cut {
+    let mut links = links_from(left, right);
+    links.extend(links_from(right, left));
+    cut_of(format!("{} | {}", left.join(" "), right.join(" ")), links)
+}
+
+fn links_from(senders: &[String], receivers: &[String]) -> BTreeSet<Link> {
+    let mut links = BTreeSet::new();
+    for from in senders {
+        links.extend(receivers.iter().map(|to| Link { from: from.clone(), to: to.clone() }));
+    }
+    links
+}
+
+fn cut_of(description: String, links: BTreeSet<Link>) -> Cut {
+    if links.is_empty() {
+        return nothing();
+    }
+    Cut { description, links: links.into_iter().collect(), payload_only: false }
+}
+
+fn nothing() -> Cut {
+    Cut { description: "nothing to cut".to_owned(), links: Vec::new(), payload_only: false }
 }
 
 /// Returns the distances at which nodes on a ring of `count >= 4` are connected, so that each node

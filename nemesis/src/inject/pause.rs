@@ -60,10 +60,7 @@ impl Injector for Pause {
             }
             notify_cpu_limiters(node, process, false)?;
             if found != ProcessState::Stopped && shared_network(node.run, node.name).is_some() {
-                node.record(Effect::Other {
-                    description: "was resumed or killed before the pause ended".to_owned(),
-                    is_effect: false,
-                });
+                node.note("was resumed or killed before the pause ended");
             }
             node.record(Effect::PauseEnded { process, found });
         }

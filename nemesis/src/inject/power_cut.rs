@@ -16,7 +16,6 @@
 //! taken effect if there was such data. A cut of a disk that was never written is only a kill, and
 //! does not count.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use labrys_faults::types::{DiskKind, Effect, Fault};
@@ -47,11 +46,7 @@ impl Injector for PowerCut {
         let at_us = (target.len() > 1).then(|| node.run.step_began_us + SIMULTANEOUS_CUT_DELAY_US);
         let act =
             DiskAction::PowerCut { loss: *loss, seed: disk::seed(node), process: daemon, at_us };
-        let cut = |acts: &mut BTreeMap<u64, DiskAction>| {
-            acts.insert(node.fault_id(), act);
-        };
         let kind = disk.command()?.map(|command| command.kind).unwrap_or_default();
-        let timeouts = node.run.timeouts;
         let (killed, answer) = match kind {
             DiskKind::Fuse | DiskKind::Journaled => {
                 // Replies that arrive until the daemon is gone are still acknowledged, so they are
@@ -60,7 +55,7 @@ impl Injector for PowerCut {
                 let is_killed =
                     daemon.map_or(Ok(false), |process| node.signal(process, Signal::Kill))?;
                 let killed = if is_killed { daemon } else { None };
-                let answer = disk.change_actions(timeouts, cut)?;
+                let answer = disk::begin_action(node, act)?;
                 killed.map_or(Ok(()), |process| node.wait_for_exit(process))?;
                 (killed, answer)
             }
@@ -71,9 +66,9 @@ impl Injector for PowerCut {
                 }
                 daemon
                     .map_or(Ok(()), |process| node.host.announce_signal(process, Signal::Kill))?;
-                outcome(node, disk.change_actions(timeouts, cut)?)?;
+                outcome(node, disk::begin_action(node, act)?)?;
                 daemon.map_or(Ok(()), |process| node.wait_for_exit(process))?;
-                (daemon, disk.change_actions(timeouts, |_| {})?)
+                (daemon, disk.change_actions(node.run.timeouts, |_| {})?)
             }
         };
         let is_written = answer.as_ref().is_some_and(|answer| answer.is_written);
@@ -105,11 +100,11 @@ impl Injector for PowerCut {
 fn disconnect(node: &Node<'_>, daemon: ProcessIdentity) -> Result<Connections, StepError> {
     if let (true, IpAddr::V4(address)) = (node.host.is_supervised(), node.host.address()) {
         node.signal(daemon, Signal::Stop)?;
-        request(&Request::ForgetConnections(address)).map_err(|error| error.to_string())?;
+        request(&Request::ForgetConnections(address))?;
         return Ok(Connections::default());
     }
     let processes = node.host.other_processes(daemon).into_iter().chain([daemon]);
-    Ok(Connections::of(processes.map(|process| process.pid)).map_err(|error| error.to_string())?)
+    Ok(Connections::of(processes.map(|process| process.pid))?)
 }
 
 /// Returns the fault's outcome. Fails if the disk process has died or does not support the fault.

@@ -105,7 +105,7 @@ impl Injector for Restart {
         let paths = data_paths(node)?;
         if is_stale(node) {
             if is_wiped(node) {
-                record_no_old_data(node, EMPTIED);
+                node.note(EMPTIED);
                 return Ok(());
             }
             return while_stopped(node, || paths.copy(node.host, !node.has_disk_fault()));
@@ -160,11 +160,7 @@ const REFUSED: &str = "the daemon exited right after it was restarted on empty o
     its log. A system may legitimately refuse such data, and then cannot be tested with this \
     fault";
 
-const EMPTIED: &str = "another fault has emptied its data directory";
-
-fn record_no_old_data(node: &Node<'_>, why: &str) {
-    node.record(Effect::Other { description: format!("got no old data: {why}"), is_effect: false });
-}
+const EMPTIED: &str = "got no old data: another fault has emptied its data directory";
 
 fn is_stale(node: &Node<'_>) -> bool {
     matches!(node.fault.resolved, Fault::Restart { data: RestartData::Stale, .. })
@@ -183,9 +179,9 @@ fn finish_stale_restart(node: &Node<'_>) -> StepResult {
     let host = node.host;
     if exists(host, &paths.image) {
         if node.run.is_undone_early(node.fault_id()) {
-            record_no_old_data(node, "the fault ended early");
+            node.note("got no old data: the fault ended early");
         } else if is_wiped(node) {
-            record_no_old_data(node, EMPTIED);
+            node.note(EMPTIED);
         } else {
             host.run("mv", &["-T", "--", &text(&paths.image), &text(&paths.restoring)])?;
         }

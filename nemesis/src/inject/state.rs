@@ -1,7 +1,7 @@
 //! [`RunState`]: what injectors may know about their run.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use labrys_faults::types::{ActiveFault, Link};
 use labrys_host::{DaemonSpec, Host};
@@ -92,4 +92,9 @@ impl RunState {
     pub fn is_undone_early(&self, fault_id: u64) -> bool {
         self.is_early || self.inherited.contains(&fault_id)
     }
+}
+
+/// Locks a mutex, ignoring poisoning.
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

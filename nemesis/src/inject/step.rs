@@ -50,13 +50,10 @@ fn injector_of(node: &Node<'_>) -> &'static dyn Injector {
 /// Returns the nodes on which a fault's steps run.
 pub(super) fn nodes_of<'a>(run: &'a RunState, fault: &'a Fault<Nodes>) -> Vec<&'a str> {
     match fault {
-        Fault::Partition(cut) => cut
-            .links
-            .iter()
-            .map(|link| traffic::filtering_host(run, link))
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .collect::<Vec<_>>(),
+        Fault::Partition(cut) => {
+            let hosts = cut.links.iter().map(|link| traffic::filtering_host(run, link));
+            hosts.collect::<BTreeSet<_>>().into_iter().collect()
+        }
         Fault::Network { .. } => network::receivers(run, fault),
         // One node coordinates the change for the whole cluster.
         Fault::Membership { .. } => fault.nodes().into_iter().take(1).collect(),
@@ -96,13 +93,14 @@ pub(super) fn take(run: &RunState, fault: &ActiveFault, step: InjectionPhase) ->
             .map(|name| (name, threads.spawn(move || run_on_node(run, fault, name, step))))
             .collect();
         for (name, worker) in workers {
-            let node_report = worker.join().unwrap_or_else(|_| StepReport {
-                failures: vec![failure(name, step, &"the injector panicked".into())],
-                ..StepReport::default()
-            });
-            report.observations.extend(node_report.observations);
-            report.failures.extend(node_report.failures);
-            report.daemons.extend(node_report.daemons);
+            match worker.join().unwrap_or_else(|_| Err("the injector panicked".into())) {
+                Ok(node_report) => {
+                    report.observations.extend(node_report.observations);
+                    report.failures.extend(node_report.failures);
+                    report.daemons.extend(node_report.daemons);
+                }
+                Err(error) => report.failures.push(failure(name, step, &error)),
+            }
         }
     });
     report
@@ -113,16 +111,8 @@ fn run_on_node(
     fault: &ActiveFault,
     name: &str,
     step: InjectionPhase,
-) -> StepReport {
-    let node = match Node::new(run, fault, name) {
-        Ok(node) => node,
-        Err(error) => {
-            return StepReport {
-                failures: vec![failure(name, step, &error)],
-                ..StepReport::default()
-            };
-        }
-    };
+) -> Result<StepReport, StepError> {
+    let node = Node::new(run, fault, name)?;
     let injector = injector_of(&node);
     let result = match step {
         InjectionPhase::Prepare => injector.prepare(&node),
@@ -133,7 +123,7 @@ fn run_on_node(
     };
     let mut report = node.into_report();
     report.failures.extend(result.err().map(|error| failure(name, step, &error)));
-    report
+    Ok(report)
 }
 
 fn failure(node: &str, step: InjectionPhase, error: &StepError) -> NodeFailure {

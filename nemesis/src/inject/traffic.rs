@@ -84,20 +84,13 @@ pub(super) fn own(
         }
         Some(network) if link.from == CLIENTS || link.to == CLIENTS => {
             for (client, own) in client_ends(network, node.host.address()) {
+                let (source, destination, end) = if link.from == CLIENTS {
+                    (Some(client), own, End::Destination)
+                } else {
+                    (own, Some(client), End::Source)
+                };
                 for rule in actions(client) {
-                    rules.extend(if link.from == CLIENTS {
-                        at_ports(
-                            node.run,
-                            &Rule { source: Some(client), destination: own, ..rule },
-                            End::Destination,
-                        )
-                    } else {
-                        at_ports(
-                            node.run,
-                            &Rule { source: own, destination: Some(client), ..rule },
-                            End::Source,
-                        )
-                    });
+                    rules.extend(at_ports(node.run, &Rule { source, destination, ..rule }, end));
                 }
             }
         }

@@ -177,17 +177,10 @@ impl Choice<'_> {
 
     /// Returns the leader, choosing it on the first call.
     fn leader(&mut self) -> usize {
-        if let Some(leader) = self.leader {
-            return leader;
-        }
-        let leader = match self.leaders.choose(self.rng) {
+        *self.leader.get_or_insert_with(|| match self.leaders.choose(self.rng) {
             Some(leader) => *leader,
-            None => {
-                random_positions(1, self.view.nodes.len(), self.rng).first().copied().unwrap_or(0)
-            }
-        };
-        self.leader = Some(leader);
-        leader
+            None => shuffled(self.view.nodes.len(), self.rng)[0],
+        })
     }
 
     fn some_of(&mut self, quantity: Quantity, of: Positions) -> Positions {

@@ -69,7 +69,7 @@ fn section(text: &mut String, suite: &Suite) {
     }
     let hidden = suite.problems().count().saturating_sub(CASES_SHOWN);
     if hidden > 0 {
-        let _ = writeln!(text, "… and {} not valid.\n", plural(hidden as u64, "more case"));
+        let _ = writeln!(text, "… and {} not valid.\n", plural(hidden, "more case"));
     }
     let valid = joined(suite.valid().filter(|case| case.reason.is_empty()));
     if !valid.is_empty() {

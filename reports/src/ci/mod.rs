@@ -118,8 +118,7 @@ impl Suite {
     /// Returns the evidence and the links of all problems of a run, as plain text.
     #[must_use]
     pub fn details(&self) -> String {
-        let of_case = |case| self.explanation(case);
-        self.problems().map(of_case).collect::<Vec<_>>().join("\n\n")
+        self.problems().map(|case| self.explanation(case)).collect::<Vec<_>>().join("\n\n")
     }
 
     /// Returns the worst result of all cases, or `None` if any case has no verdict.
@@ -158,9 +157,8 @@ impl Suite {
             .collect::<Vec<_>>()
             .join("\n");
         let scope = self.scope.join("\n");
-        let parts = [&case.reason, &case.evidence, &scope, &links];
-        let parts: Vec<&str> =
-            parts.into_iter().map(String::as_str).filter(|part| !part.is_empty()).collect();
+        let mut parts: Vec<&str> = vec![&case.reason, &case.evidence, &scope, &links];
+        parts.retain(|part| !part.is_empty());
         parts.join("\n\n")
     }
 }
@@ -218,11 +216,7 @@ fn definition(checker: &str) -> Option<&'static str> {
 
 fn cases(check: &CheckVerdict, inputs: &Inputs<'_>) -> Vec<Case> {
     let case = |part: &str, validity, reason: &str, evidence: &[&Evidence]| {
-        let event = evidence.first().and_then(|evidence| event_of(evidence));
-        let location = event.and_then(|event| describe_location(event, inputs));
-        let description = evidence_text(evidence.iter().copied(), inputs.history);
-        let evidence = location.into_iter().chain([description]).collect::<Vec<_>>().join("\n");
-        Case::new(&check.checker, part, Some(validity), reason, &evidence)
+        Case::new(&check.checker, part, Some(validity), reason, &located_text(evidence, inputs))
     };
     let has_own_case = |partition: &&PartitionVerdict| {
         partition.validity != Validity::Valid && key_text(&partition.key).is_some()
@@ -249,7 +243,7 @@ fn cases(check: &CheckVerdict, inputs: &Inputs<'_>) -> Vec<Case> {
     }
     let more = keys.get(KEYS_SHOWN..).unwrap_or_default();
     if let Some(validity) = more.iter().map(|key| key.validity).max() {
-        let reason = format!("… and {} not valid.", plural(more.len() as u64, "more key"));
+        let reason = format!("… and {} not valid.", plural(more.len(), "more key"));
         cases.push(case("more keys", validity, &reason, &[]));
     }
     cases
@@ -259,25 +253,23 @@ fn cases(check: &CheckVerdict, inputs: &Inputs<'_>) -> Vec<Case> {
 #[must_use]
 pub fn evidence(evidence: &Evidence, inputs: &Inputs<'_>) -> String {
     let _notation = inputs.history.notation().enter();
-    let location = event_of(evidence).and_then(|event| describe_location(event, inputs));
-    let text = evidence_text(std::iter::once(evidence), inputs.history);
-    location
-        .iter()
-        .map(String::as_str)
-        .chain(text.lines())
-        .map(text::line)
-        .collect::<Vec<_>>()
-        .join("\n")
+    located_text(&[evidence], inputs).lines().map(text::line).collect::<Vec<_>>().join("\n")
+}
+
+/// Like [`evidence_text`], after a line with the place of the first piece in the history file.
+fn located_text(evidence: &[&Evidence], inputs: &Inputs<'_>) -> String {
+    let text = evidence_text(evidence, inputs.history);
+    match evidence.first().and_then(|first| describe_location(event_of(first)?, inputs)) {
+        Some(location) => format!("{location}\n{text}"),
+        None => text,
+    }
 }
 
 /// Formats evidence as plain text: minimal counterexamples, transactional anomalies and violated
 /// invariants.
-pub(crate) fn evidence_text<'e>(
-    evidence: impl Iterator<Item = &'e Evidence>,
-    history: &History,
-) -> String {
+pub(crate) fn evidence_text(evidence: &[&Evidence], history: &History) -> String {
     let mut text = String::new();
-    for evidence in evidence.take(EVIDENCE_SHOWN) {
+    for evidence in evidence.iter().take(EVIDENCE_SHOWN) {
         match evidence {
             Evidence::Broken(broken) => {
                 let _ = writeln!(text, "{}", summary::statement(broken));

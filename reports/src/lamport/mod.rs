@@ -19,6 +19,7 @@ use maud::{Markup, PreEscaped, html};
 
 use self::rows::{Moments, PAUSE_NS, PAUSE_PX, ROW_PX, Rows, TOP_PX};
 use crate::describe::{clean, plural};
+use crate::picture::document;
 use crate::plots::{SHADES, hex, px};
 
 /// The contents of a space-time diagram.
@@ -207,43 +208,28 @@ impl<'a> Scene<'a> {
         let width = self.width();
         let height = self.moments.bottom + 34.0;
         let title = fitted(&self.diagram.title, width - 32.0, TITLE_CHARACTER_PX);
-        let svg = html! {
-            svg.lt
-                xmlns="http://www.w3.org/2000/svg"
-                viewBox=(format!("0 0 {width:.0} {height:.0}"))
-                width=(format!("{width:.0}"))
-                height=(format!("{height:.0}"))
-                role="img"
-                aria-label=(title)
-            {
-                title { (title) }
-                style {
-                    (PreEscaped(include_str!("../assets/picture.css")))
-                    (PreEscaped(include_str!("../assets/lamport.css")))
-                }
-                rect.lt-paper width="100%" height="100%" {}
-                text.lt-title.ll-title x="16" y="30" { (title) }
-                (self.spans())
-                (self.lines())
-                (self.span_labels())
-                (self.times())
-                @for placed in &self.arrows { (self.arrow(placed)) }
-                @for (mark, row) in &self.marks { (self.mark(mark, *row)) }
-                @for placed in &self.arrows { (self.label(placed)) }
-                text.lt-lane.ll-note x="16" y=(px(height - 12.0)) { (self.footer()) }
-            }
+        let body = html! {
+            text.lt-title.ll-title x="16" y="30" { (title) }
+            (self.spans())
+            (self.lines())
+            (self.span_labels())
+            (self.times())
+            @for placed in &self.arrows { (self.arrow(placed)) }
+            @for (mark, row) in &self.marks { (self.mark(mark, *row)) }
+            @for placed in &self.arrows { (self.label(placed)) }
+            text.lt-lane.ll-note x="16" y=(px(height - 12.0)) { (self.footer()) }
         };
-        svg.into_string()
+        document((width, height), &title, include_str!("../assets/lamport.css"), &html! {}, &body)
     }
 
     fn footer(&self) -> String {
         let mut parts = vec!["time runs downwards, not to scale".to_owned()];
         if self.routine > 0 {
-            let messages = plural(self.routine as u64, "routine message");
+            let messages = plural(self.routine, "routine message");
             parts.push(format!("{messages} omitted (heartbeats and their replies)"));
         }
         if self.over_limit > 0 {
-            parts.push(format!("{} omitted", plural(self.over_limit as u64, "earlier message")));
+            parts.push(format!("{} omitted", plural(self.over_limit, "earlier message")));
         }
         parts.join(" · ")
     }
@@ -264,7 +250,7 @@ impl<'a> Scene<'a> {
         let mut written_y = f64::MIN;
         let mut last_ns = None;
         html! {
-            @for (at_ns, (y, _)) in &self.moments.rows {
+            @for (at_ns, y) in &self.moments.rows {
                 @let pause_ns = at_ns - last_ns.unwrap_or(*at_ns);
                 @if pause_ns >= PAUSE_NS {
                     line.ll-pause

@@ -12,8 +12,8 @@ pub(super) const PAUSE_PX: f64 = 16.0;
 
 /// The finished layout.
 pub(super) struct Moments {
-    /// Each instant's y coordinate and number of rows.
-    pub(super) rows: BTreeMap<u64, (f64, usize)>,
+    /// Each instant's y coordinate.
+    pub(super) rows: BTreeMap<u64, f64>,
     pub(super) bottom: f64,
 }
 
@@ -49,7 +49,7 @@ impl Rows {
             if last_ns.is_some_and(|last_ns| at_ns - last_ns >= PAUSE_NS) {
                 y += 2.0 * PAUSE_PX - 6.0;
             }
-            rows.insert(at_ns, (y, count));
+            rows.insert(at_ns, y);
             y += count as f64 * ROW_PX + 5.0;
             last_ns = Some(at_ns);
         }
@@ -60,6 +60,6 @@ impl Rows {
 impl Moments {
     /// Returns the y coordinate of the first registered instant at or after `at_ns`.
     pub(super) fn y(&self, at_ns: u64) -> f64 {
-        self.rows.range(at_ns..).next().map_or(self.bottom, |(_, (y, _))| *y)
+        self.rows.range(at_ns..).next().map_or(self.bottom, |(_, y)| *y)
     }
 }

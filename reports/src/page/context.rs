@@ -76,7 +76,7 @@ fn operations(facts: &Facts<'_>, proof: &Proof) -> Markup {
             div.scroll {
                 table.served {
                     caption { "Operations" @if has_nodes { ", and the nodes that served them" } }
-                    thead { (head(&columns[..if has_nodes { 5 } else { 3 }])) }
+                    (head(&columns[..if has_nodes { 5 } else { 3 }]))
                     tbody {
                         @for shown in &proof.operations {
                             @let operation = &facts.operations[shown.position];
@@ -125,8 +125,8 @@ fn faults(facts: &Facts<'_>, proof: &Proof, nodes: &BTreeSet<String>) -> Markup 
         .max_by_key(|fault| fault.end_ns(facts.end_ns));
     let (caption, listed) = if !during.is_empty() {
         ("Faults during these operations", during)
-    } else if earlier.is_some() {
-        ("No fault was active. The last one before", earlier.into_iter().collect::<Vec<_>>())
+    } else if let Some(earlier) = earlier {
+        ("No fault was active. The last one before", vec![earlier])
     } else {
         ("No fault had been injected yet", during)
     };

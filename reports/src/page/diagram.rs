@@ -13,7 +13,7 @@ use maud::{Markup, html};
 use rustc_hash::FxHashMap;
 
 use crate::describe::{display_name, shortened};
-use crate::facts::{Facts, OUTCOMES, outcome_index};
+use crate::facts::Facts;
 use crate::nodes::{Span, State};
 use crate::proof::{Part, Proof, Shown};
 use crate::violations::find;
@@ -154,7 +154,7 @@ fn bar(facts: &Facts<'_>, shown: &Shown, row: usize, columns: &Columns) -> Marku
     let operation = &facts.operations[shown.position];
     let index = operation.invoke_index();
     let is_culprit = shown.part == Part::Culprit;
-    let outcome = OUTCOMES[outcome_index(operation.completion())];
+    let outcome = operation.completion().kind();
     html! {
         a.bar.(outcome).culprit[is_culprit].context[shown.part == Part::Context]
             href={ "#op=" (index) }

@@ -66,7 +66,7 @@ pub(crate) fn section(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
             @for article in &articles { (article) }
             @if !rest.is_empty() {
                 p {
-                    "Also not linearizable (" (plural(rest.len() as u64, "more key")) "): "
+                    "Also not linearizable (" (plural(rest.len(), "more key")) "): "
                     @for violation in rest.iter().take(1_000) {
                         @if let Some(key) = &violation.key {
                             a href=(key_fragment(key)) { (shortened(key, 40)) }
@@ -181,7 +181,7 @@ fn prefix(facts: &Facts<'_>, violation: &Violation<'_>) -> Markup {
     let returned = violation.operation.and_then(|at| facts.operations[at].completion().index());
     html! {
         p {
-            "The violation occurs at " strong { (facts.times.time(violation.prefix_end_ns)) }
+            "The violation occurs at " strong { (facts.times.time(violation.shown.at_ns)) }
             @if returned.is_none_or(|event| event == proof.prefix_end) {
                 ", when " (operation_link(proof.operation)) " returns"
             }
@@ -207,7 +207,7 @@ fn linearization(facts: &Facts<'_>, proof: &NonLinearizable) -> Markup {
                 }
                 div.scroll {
                     table {
-                        thead { (head(&STEP_COLUMNS)) }
+                        (head(&STEP_COLUMNS))
                         tbody {
                             @for (number, step) in numbered(first).take(hidden - first) {
                                 (step_row(facts, number, step))
@@ -219,7 +219,7 @@ fn linearization(facts: &Facts<'_>, proof: &NonLinearizable) -> Markup {
         }
         div.scroll {
             table.steps {
-                thead { (head(&STEP_COLUMNS)) }
+                (head(&STEP_COLUMNS))
                 tbody {
                     @for (number, step) in numbered(hidden) { (step_row(facts, number, step)) }
                     @if steps.is_empty() {
@@ -285,7 +285,7 @@ fn candidates(facts: &Facts<'_>, proof: &NonLinearizable) -> Markup {
             div.scroll {
                 table.candidates {
                     caption { "No operation in flight makes #" (proof.operation) " possible" }
-                    thead { (head(&["operation", "process", "call", "interval", "reason"])) }
+                    (head(&["operation", "process", "call", "interval", "reason"]))
                     tbody {
                         @for candidate in proof.candidates.iter().take(STEPS_LIMIT) {
                             (row(candidate))
@@ -351,13 +351,12 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
         let is_detailed = position < STATEMENTS_DETAILED;
         let leads = position == 0 && facts.leading_statement().is_some();
         let (title, evidence) = match statement.evidence {
-            // The header has the sentence of the leading anomaly.
-            Evidence::Anomaly(anomaly) if leads => {
-                (summary::anomaly_title(anomaly), anomaly_body(facts, anomaly))
-            }
             Evidence::Anomaly(anomaly) => {
-                let what = shortened(&anomaly.what, TEXT_LIMIT);
-                let title = format!("{}: {what}", summary::anomaly_title(anomaly));
+                let mut title = summary::anomaly_title(anomaly);
+                // The header has the sentence of the leading anomaly.
+                if !leads {
+                    title += &format!(": {}", shortened(&anomaly.what, TEXT_LIMIT));
+                }
                 (title, anomaly_body(facts, anomaly))
             }
             Evidence::Broken(_) | Evidence::NonLinearizable(_) => {
@@ -396,13 +395,13 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
         @for article in shown { (article) }
         @if !hidden.is_empty() {
             details {
-                summary { (plural(hidden.len() as u64, "more case")) }
+                summary { (plural(hidden.len(), "more case")) }
                 @for article in hidden { (article) }
             }
         }
         @if omitted > 0 {
             p.left-out {
-                "The timeline and the verdict have " (plural(omitted as u64, "more case")) "."
+                "The timeline and the verdict have " (plural(omitted, "more case")) "."
             }
         }
     }
@@ -417,7 +416,7 @@ fn broken_invariant(facts: &Facts<'_>, statement: &Statement<'_>) -> (String, Ma
     let links = html! {
         @if events.len() > drawn.count() {
             p.soft {
-                (plural(events.len() as u64, "event")) ": "
+                (plural(events.len(), "event")) ": "
                 @for index in events.iter().take(200) { (event_link(facts, *index)) " " }
             }
         }

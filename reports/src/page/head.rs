@@ -5,7 +5,6 @@ use labrys_checker::verdict::Validity;
 use labrys_sanitize::text;
 use maud::{Markup, html};
 
-use super::validity_class;
 use crate::describe::{count, display_name, shortened};
 use crate::facts::Facts;
 use crate::faults::effects;
@@ -24,7 +23,7 @@ pub(super) fn header(facts: &Facts<'_>) -> Markup {
         scope.push(("not simulated", shortened(&coverage.not_simulated.join(", "), TEXT_LIMIT)));
     }
     html! {
-        header.(validity_class(validity)) {
+        header.(validity.name()) {
             h1 { span.verdict role="status" { (summary::word(validity)) } " " (facts.headline()) }
             p.reason { (facts.reason()) }
             @for note in crate::violation_summary::notes(&facts.inputs.run.violations) {
@@ -113,9 +112,8 @@ pub(crate) fn tile(number: &str, label: &str, detail: &str) -> Markup {
 /// Renders the main numbers of the run, and the situations that it did and did not exercise.
 pub(crate) fn overview(facts: &Facts<'_>) -> Markup {
     let [ok, fail, info] = facts.outcomes();
-    let tile = |number: String, label: &str, detail: String| tile(&number, label, &detail);
     let checks = &facts.inputs.verdict.checks;
-    let passed = checks.iter().filter(|check| check.validity == Validity::Valid).count() as u64;
+    let passed = checks.iter().filter(|check| check.validity == Validity::Valid).count();
     let recovery_ms =
         facts.inputs.verdict.coverage.as_ref().and_then(|coverage| coverage.recovery_ms);
     let mut lines = crate::coverage::lines(facts);
@@ -125,27 +123,27 @@ pub(crate) fn overview(facts: &Facts<'_>) -> Markup {
     html! {
         ul.tiles {
             (tile(
-                count(ok + fail + info),
+                &count(ok + fail + info),
                 "operations",
-                format!("{} ok, {} fail, {} info", count(ok), count(fail), count(info)),
+                &format!("{} ok, {} fail, {} info", count(ok), count(fail), count(info)),
             ))
             (tile(
-                count(facts.faults.len() as u64),
+                &count(facts.faults.len()),
                 "faults",
-                effects(facts.faults.iter()).unwrap_or_default(),
+                &effects(&facts.faults).unwrap_or_default(),
             ))
             @if let Some(last) = facts.leaders.last() {
                 (tile(
-                    count(facts.nodes.leader_changes(&facts.leaders).len() as u64),
+                    &count(facts.nodes.leader_changes(&facts.leaders).len()),
                     "leader changes",
-                    format!("last to {}", last.node),
+                    &format!("last to {}", last.node),
                 ))
             }
             @if let Some(ms) = recovery_ms {
-                (tile(milliseconds(ms), "to recover", "after the last fault".to_owned()))
+                (tile(&milliseconds(ms), "to recover", "after the last fault"))
             }
             @if !checks.is_empty() {
-                (tile(count(passed), "checks passed", format!("of {}", checks.len())))
+                (tile(&count(passed), "checks passed", &format!("of {}", checks.len())))
             }
         }
         ul.coverage { @for line in lines { li { (line) } } }

@@ -57,7 +57,7 @@ pub(crate) fn html(facts: &Facts<'_>, pictures: &Rendered) -> String {
         (sections::plot(facts, "rate", "Rate", &pictures.rate_svg))
     };
     let body = html! {
-        body class=(validity_class(validity)) data-timeline="not started" {
+        body class=(validity.name()) data-timeline="not started" {
             (head::header(facts))
             (navigation(facts, &logs))
             main {
@@ -112,18 +112,9 @@ pub(crate) fn document(title: &str, body: &Markup) -> String {
     page.into_string()
 }
 
-/// Returns the CSS class that colours a result.
-pub(crate) fn validity_class(validity: Validity) -> &'static str {
-    match validity {
-        Validity::Valid => "valid",
-        Validity::Unknown(_) => "unknown",
-        Validity::Invalid => "invalid",
-    }
-}
-
 /// Renders a result as a small coloured label.
 pub(crate) fn badge(validity: Validity) -> Markup {
-    html! { span.badge.(validity_class(validity)) { (summary::word(validity)) } }
+    html! { span.badge.(validity.name()) { (summary::word(validity)) } }
 }
 
 fn navigation(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {

@@ -8,13 +8,13 @@ use labrys_sanitize::text;
 use maud::{Markup, PreEscaped, html};
 
 use super::head::{file_link, overview};
-use super::{badge, key_fragment, validity_class};
+use super::{badge, key_fragment};
 use crate::columns::Held;
 use crate::coverage::tally_text;
 use crate::describe::{Times, count, display_name, format_latency, plural, shortened};
 use crate::excerpt::{self, FAULTS_LIMIT, Focus};
 use crate::facts::{Facts, KeyFacts, REASON_LIMIT};
-use crate::faults::{Family, Observation};
+use crate::faults::{Family, Fault, Observation};
 use crate::logs::Logs;
 use crate::partition;
 
@@ -84,7 +84,7 @@ fn functions(facts: &Facts<'_>) -> Markup {
     html! {
         table {
             caption { "Operation counts, and latency of successful operations" }
-            thead { (head(&["function", "ok", "fail", "info", "median", "p99", "max"])) }
+            (head(&["function", "ok", "fail", "info", "median", "p99", "max"]))
             tbody {
                 @for (name, f) in &facts.functions {
                     (row(name, f.outcomes, measured.then_some(&f.latency_us)))
@@ -98,8 +98,7 @@ fn functions(facts: &Facts<'_>) -> Markup {
 
 fn checks(facts: &Facts<'_>) -> Markup {
     let row = |check: &CheckVerdict| {
-        let invalid =
-            check.partitions.iter().filter(|p| p.validity == Validity::Invalid).count() as u64;
+        let invalid = check.partitions.iter().filter(|p| p.validity == Validity::Invalid).count();
         html! {
             tr {
                 th scope="row" { (display_name(&check.checker)) }
@@ -111,7 +110,7 @@ fn checks(facts: &Facts<'_>) -> Markup {
                     @if check.partitions.iter().any(|partition| !partition.key.is_null()) {
                         " "
                         span.soft {
-                            "(" (plural(check.partitions.len() as u64, "key")) ", " (count(invalid))
+                            "(" (plural(check.partitions.len(), "key")) ", " (count(invalid))
                             " invalid)"
                         }
                     }
@@ -124,7 +123,7 @@ fn checks(facts: &Facts<'_>) -> Markup {
     html! {
         table {
             caption { "Checks" }
-            thead { (head(&["checker", "verdict", "reason"])) }
+            (head(&["checker", "verdict", "reason"]))
             tbody {
                 @for check in checks { (row(check)) }
                 @if checks.is_empty() { tr { td colspan="3" { "Nothing was checked." } } }
@@ -154,8 +153,7 @@ fn statistics(check: &CheckVerdict) -> Markup {
 pub(crate) fn faults(facts: &Facts<'_>) -> Markup {
     let has_effects = facts.faults.iter().any(|fault| fault.took_effect.is_some());
     let with_graph = excerpt::faults(facts, GRAPHS_LIMIT).kept;
-    let row = |(number, position): (usize, usize)| {
-        let fault = &facts.faults[position];
+    let row = |(number, fault): (usize, &Fault)| {
         let end_ns = fault.end_ns(facts.end_ns);
         let (class, sign) = match fault.took_effect {
             Some(true) => ("effect", "✓ "),
@@ -167,7 +165,7 @@ pub(crate) fn faults(facts: &Facts<'_>) -> Markup {
                 th scope="row" { (display_name(&fault.kind)) }
                 td id={ "fault-" (number) } {
                     (shortened(&fault.what, TEXT_LIMIT))
-                    @if with_graph.contains(&position) {
+                    @if with_graph.iter().any(|other| std::ptr::eq(*other, fault)) {
                         @if let Some(graph) = partition::svg(fault, &facts.nodes) { (graph) }
                     }
                 }
@@ -211,7 +209,7 @@ fn left_out(facts: &Facts<'_>, kept: usize, all: usize, things: &str) -> Markup 
     html! {
         @if kept < all {
             p.left-out {
-                "This page holds " (count(kept as u64)) " of the " (count(all as u64)) " " (things)
+                "This page holds " (count(kept)) " of the " (count(all)) " " (things)
                 ": those closest to "
                 @if excerpt::proofs(facts).next().is_some() {
                     "the violations"
@@ -256,50 +254,41 @@ fn coverage(facts: &Facts<'_>) -> Markup {
     let properties: Vec<Markup> =
         crate::coverage::properties(facts).into_iter().map(property).collect();
     html! {
-        @if !properties.is_empty() {
-            (table("Properties", &["property", "kind", "outcome"], &properties))
-        }
-        @if !functions.is_empty() {
-            (table(
-                "Successful operations, and their nodes",
-                &["function", "before the faults", "during the faults", "after the faults"],
-                &functions,
-            ))
-        }
-        @if !families.is_empty() {
-            (table(
-                "Faults by family",
-                &[
-                    "family",
-                    "applied",
-                    "skipped",
-                    "took effect",
-                    "successful operations meanwhile",
-                ],
-                &families,
-            ))
-        }
+        (table("Properties", &["property", "kind", "outcome"], &properties))
+        (table(
+            "Successful operations, and their nodes",
+            &["function", "before the faults", "during the faults", "after the faults"],
+            &functions,
+        ))
+        (table(
+            "Faults by family",
+            &["family", "applied", "skipped", "took effect", "successful operations meanwhile"],
+            &families,
+        ))
     }
 }
 
-/// Renders a header row.
+/// Renders the head of a table.
 pub(crate) fn head(columns: &[&str]) -> Markup {
-    html! { tr { @for name in columns { th scope="col" { (name) } } } }
+    html! { thead { tr { @for name in columns { th scope="col" { (name) } } } } }
 }
 
-/// Renders a table whose rows beyond [`ROWS_SHOWN`] are collapsed.
+/// Renders a table whose rows beyond [`ROWS_SHOWN`] are collapsed, or nothing if it has no rows.
 fn table(caption: &str, columns: &[&str], rows: &[Markup]) -> Markup {
+    if rows.is_empty() {
+        return html! {};
+    }
     let head = head(columns);
     let (shown, hidden) = rows.split_at(rows.len().min(ROWS_SHOWN));
     html! {
         div.scroll { table {
             caption { (caption) }
-            thead { (head) }
+            (head)
             tbody { @for row in shown { (row) } }
         } }
         @if !hidden.is_empty() {
             details { summary { (hidden.len()) " more" }
-                div.scroll { table { thead { (head) } tbody { @for row in hidden { (row) } } } } }
+                div.scroll { table { (head) tbody { @for row in hidden { (row) } } } } }
         }
     }
 }
@@ -342,11 +331,11 @@ pub(super) fn logs(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
                         li {
                             (file_link(&file.log.path)) " "
                             span.soft {
-                                (plural(file.lines as u64, "line"))
+                                (plural(file.lines, "line"))
                                 @if file.included == 0 && file.lines > 0 {
                                     ", not merged: no known timestamps"
                                 } @else if file.is_truncated {
-                                    ", " (count(file.included as u64))
+                                    ", " (count(file.included))
                                     " merged: those near faults and the violation"
                                 }
                             }
@@ -355,7 +344,7 @@ pub(super) fn logs(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
                 }
                 @if logs.omitted_events > 0 {
                     p.left-out {
-                        "Left out: " (plural(logs.omitted_events as u64, "event"))
+                        "Left out: " (plural(logs.omitted_events, "event"))
                         " of the nemesis and the observer."
                     }
                 }
@@ -404,13 +393,13 @@ pub(super) fn keys(facts: &Facts<'_>, held: &Held) -> Markup {
             p { "Select a key to show only its operations in the timeline." }
             @if omitted > 0 {
                 p.left-out {
-                    "Left out: " (plural(omitted as u64, "key")) ". The verdict covers them too."
+                    "Left out: " (plural(omitted, "key")) ". The verdict covers them too."
                 }
             }
             @if !bad.is_empty() { (key_list(&bad)) }
             (key_list(shown))
             @if !hidden.is_empty() {
-                details { summary { (plural(hidden.len() as u64, "more key")) } (key_list(hidden)) }
+                details { summary { (plural(hidden.len(), "more key")) } (key_list(hidden)) }
             }
         }
     }
@@ -420,7 +409,7 @@ fn key_list(keys: &[&KeyFacts]) -> Markup {
     html! {
         ul.keys {
             @for key in keys {
-                @let class = key.validity.map_or("soft", validity_class);
+                @let class = key.validity.map_or("soft", Validity::name);
                 @let sign = match key.validity {
                     Some(Validity::Valid) => "✓ ",
                     Some(Validity::Unknown(_)) => "? ",
@@ -480,9 +469,7 @@ pub(super) fn observer(facts: &Facts<'_>) -> Markup {
         section #observer {
             h2 { "Leaders and other observations" }
             (left_out(facts, rows.len(), by_term.len(), "terms"))
-            @if !rows.is_empty() {
-                (table("Leaders, by term", &["term", "leader", "first seen at"], &rows))
-            }
+            (table("Leaders, by term", &["term", "leader", "first seen at"], &rows))
             (observations(facts))
         }
     }
@@ -508,7 +495,7 @@ fn observations(facts: &Facts<'_>) -> Markup {
     let rows: Vec<Markup> = listed.kept.into_iter().map(row).collect();
     html! {
         (left_out(facts, rows.len(), facts.observations.len(), "other observations"))
-        @if !rows.is_empty() { (table("Other observations", &["time", "event", "details"], &rows)) }
+        (table("Other observations", &["time", "event", "details"], &rows))
     }
 }
 

@@ -11,7 +11,7 @@ use super::{Group, RunSummary, groups};
 use crate::columns::script_safe;
 use crate::describe::{count, display_name, plural, shortened};
 use crate::page::sections::head;
-use crate::page::{document, encoded_path, validity_class};
+use crate::page::{document, encoded_path};
 use crate::{ViolationSummary, summary};
 
 const SCRIPT: [&str; 2] = [include_str!("../assets/dom.js"), include_str!("../assets/index.js")];
@@ -50,11 +50,11 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
     }
     let validity = series.into_values().map(Validity::of_series).max();
     let validity = validity.unwrap_or(Validity::Unknown(UnknownKind::NothingTested));
-    let title = format!("{} in {}", plural(runs.len() as u64, "run"), shortened(title, 200));
+    let title = format!("{} in {}", plural(runs.len(), "run"), shortened(title, 200));
     let running = runs.iter().filter(|run| run.is_running && links == Links::Server);
     let body = html! {
         body {
-            header.(validity_class(validity)) {
+            header.(validity.name()) {
                 h1 {
                     @if validity == Validity::Invalid {
                         span.verdict { (summary::word(validity)) }
@@ -87,7 +87,7 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
 /// [`violations`].
 #[must_use]
 pub fn text(runs: &[RunSummary]) -> String {
-    format!("{}: {}\n{}", plural(runs.len() as u64, "run"), counts(runs), violations(runs, None))
+    format!("{}: {}\n{}", plural(runs.len(), "run"), counts(runs), violations(runs, None))
 }
 
 /// Lists the distinct violations of `runs` for the terminal: how many runs show each, and the
@@ -113,7 +113,7 @@ pub fn violations(runs: &[RunSummary], shown: Option<&ViolationSummary>) -> Stri
     if groups.len() > GROUPS_ON_A_SCREEN {
         text += &format!(
             "  … and {} in the index\n",
-            plural((groups.len() - GROUPS_ON_A_SCREEN) as u64, "more violation")
+            plural(groups.len() - GROUPS_ON_A_SCREEN, "more violation")
         );
     }
     text
@@ -129,7 +129,7 @@ fn headline(violation: &ViolationSummary, limit: usize) -> String {
 
 /// `seed 7, 3 faults`.
 fn size(run: &RunSummary) -> String {
-    let faults = run.fault_count.map(|count| format!(", {}", plural(count as u64, "fault")));
+    let faults = run.fault_count.map(|count| format!(", {}", plural(count, "fault")));
     format!("seed {}{}", run.seed.unwrap_or_default(), faults.unwrap_or_default())
 }
 
@@ -147,7 +147,7 @@ pub fn counts(runs: &[RunSummary]) -> String {
     let counted =
         ["invalid", "unknown", "no verdict", "running", "valid", "not counted"].map(|name| {
             let number = runs.iter().filter(|run| state(run) == name).count();
-            (number > 0).then(|| format!("{} {name}", count(number as u64)))
+            (number > 0).then(|| format!("{} {name}", count(number)))
         });
     counted.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
@@ -199,7 +199,7 @@ fn violations_section(groups: &[Group<'_>], links: Links) -> Markup {
             div.scroll {
                 table.groups {
                     caption { "A run can have several. Undecided checks are listed last." }
-                    thead { (head(&["runs", "violation", "system", "smallest run"])) }
+                    (head(&["runs", "violation", "system", "smallest run"]))
                     tbody {
                         @for (number, group) in groups.iter().enumerate().take(GROUPS_LIMIT) {
                             (group_row(number, group, links))
@@ -208,7 +208,7 @@ fn violations_section(groups: &[Group<'_>], links: Links) -> Markup {
                 }
             }
             @if groups.len() > GROUPS_LIMIT {
-                p { "… and " (plural((groups.len() - GROUPS_LIMIT) as u64, "more group")) }
+                p { "… and " (plural(groups.len() - GROUPS_LIMIT, "more group")) }
             }
         }
     }
@@ -221,8 +221,8 @@ fn group_row(number: usize, group: &Group<'_>, links: Links) -> Markup {
         tr {
             td.number {
                 a href={ "#group=" (number) } {
-                    strong { (count(members.len() as u64)) }
-                    " of " (count(*out_of as u64))
+                    strong { (count(members.len())) }
+                    " of " (count(*out_of))
                 }
                 br;
                 progress value=(members.len()) max=(out_of) aria-hidden="true" {}

@@ -150,7 +150,7 @@ impl StoryStep {
     fn text(&self, limit: usize) -> String {
         let data = match self.binary_bytes {
             Some(size) => {
-                format!("{} (binary){}", plural(size as u64, "byte"), readable_parts(&self.data))
+                format!("{} (binary){}", plural(size, "byte"), readable_parts(&self.data))
             }
             None => self.data.clone(),
         };

@@ -226,7 +226,7 @@ impl<'m, M: Model> Checker<'m, M> {
         let mut unknown = None;
         for (position, answer) in answers {
             match answer {
-                Answer::Linearizable => {}
+                Answer::Linearizable(_) => {}
                 Answer::NonLinearizable { blocked, order } => {
                     let partition = &partitions[position];
                     return explain::invalid(&machine, partition, blocked, order.as_deref(), meter);

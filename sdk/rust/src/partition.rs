@@ -22,7 +22,8 @@ pub(crate) struct Partition {
 
 /// The answer for one partition.
 pub(crate) enum Answer {
-    Linearizable,
+    /// A linearization, as positions in the partition.
+    Linearizable(Vec<u32>),
     /// The operation at position `blocked` of the partition has no place in any order.
     NonLinearizable {
         blocked: u32,
@@ -99,23 +100,21 @@ impl Partition {
         meter: &Meter<'_>,
         turn: Turn<'_>,
     ) -> Option<Answer> {
-        let order = match search(machine, &self.intervals, meter, turn)? {
-            Ok(order) if !order::is_kept(&self.touching, &order) => {
-                match self.search_in_sequence(machine, meter, turn)? {
-                    Ok(order) => order,
-                    Err(Answer::NonLinearizable { blocked, .. }) => {
-                        return Some(Answer::NonLinearizable { blocked, order: None });
-                    }
-                    Err(answer) => return Some(answer),
-                }
+        let mut answer = search(machine, &self.intervals, meter, turn)?;
+        if let Answer::Linearizable(order) = &answer
+            && !order::is_kept(&self.touching, order)
+        {
+            answer = self.search_in_sequence(machine, meter, turn)?;
+            if let Answer::NonLinearizable { order, .. } = &mut answer {
+                *order = None;
             }
-            Ok(order) => order,
-            Err(answer) => return Some(answer),
-        };
-        Some(
-            self.verify(machine, &order, meter)
-                .map_or_else(Answer::Unknown, |()| Answer::Linearizable),
-        )
+        }
+        if let Answer::Linearizable(order) = &answer
+            && let Err(problem) = self.verify(machine, order, meter)
+        {
+            return Some(Answer::Unknown(problem));
+        }
+        Some(answer)
     }
 
     fn search_in_sequence(
@@ -123,7 +122,7 @@ impl Partition {
         machine: &dyn Machine,
         meter: &Meter<'_>,
         turn: Turn<'_>,
-    ) -> Option<Result<Vec<u32>, Answer>> {
+    ) -> Option<Answer> {
         let linked = order::linked(&self.intervals, &self.touching);
         let links: Vec<Link> = linked.iter().map(|interval| interval.call).collect();
         let mut calls: FxHashMap<Link, Call> = FxHashMap::default();
@@ -162,20 +161,20 @@ impl Partition {
     }
 }
 
-/// Returns a linearization or else the answer, or `None` if the turn ends first.
+/// Returns the answer, which is not yet verified, or `None` if the turn ends first.
 fn search(
     machine: &dyn Machine,
     intervals: &[Interval<Call>],
     meter: &Meter<'_>,
     turn: Turn<'_>,
-) -> Option<Result<Vec<u32>, Answer>> {
+) -> Option<Answer> {
     let problem = match Problem::new(machine, intervals, meter) {
         Ok(problem) => problem.without_unobserved(),
-        Err(exhausted) => return Some(Err(Answer::Unknown(exhausted.to_string()))),
+        Err(exhausted) => return Some(Answer::Unknown(exhausted.to_string())),
     };
     let solved = solve(machine, &problem, Algorithm::General, meter, turn);
-    Some(Err(match (solved.found, solved.bound) {
-        (Found::Linearization(path), _) => return Some(Ok(problem.order(&path))),
+    Some(match (solved.found, solved.bound) {
+        (Found::Linearization(path), _) => Answer::Linearizable(problem.order(&path)),
         (Found::Nothing { level, longest }, _) => Answer::NonLinearizable {
             blocked: problem.completes_at(level),
             order: Some(problem.order(&longest)),
@@ -189,7 +188,7 @@ fn search(
             solved.furthest,
             problem.completes.len()
         )),
-    }))
+    })
 }
 
 /// A user's model with its hints. A call is the position of an operation in the history.

@@ -58,7 +58,7 @@ pub struct Clock {
     /// The monotonic clock at that time.
     monotonic_ns: i64,
     /// The wall clock minus the monotonic one.
-    lead_ns: i64,
+    pub lead_ns: i64,
     /// Its speed, in millionths of that of the true time. Positive.
     rate_ppm: i128,
 }
@@ -110,10 +110,6 @@ impl Clock {
             rate_ppm,
             ..*self
         })
-    }
-
-    pub fn lead_ns(&self) -> i64 {
-        self.lead_ns
     }
 
     fn origin_ns(&self, clock_kind: ClockKind) -> i64 {

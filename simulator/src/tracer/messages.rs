@@ -21,7 +21,7 @@ const MAX_KINDS: usize = 10_000;
 #[derive(Default)]
 pub struct Messages {
     /// The role and the log of each address.
-    roles: FxHashMap<Ipv4Addr, (String, Option<PathBuf>)>,
+    pub roles: FxHashMap<Ipv4Addr, (String, Option<PathBuf>)>,
     /// A kind is logged only once it recurs, since random bytes sometimes form a word.
     seen: BTreeSet<String>,
     /// When each machine last logged a kind.
@@ -37,10 +37,6 @@ pub struct Messages {
 }
 
 impl Messages {
-    pub fn add_role(&mut self, address: Ipv4Addr, role: String, log: Option<PathBuf>) {
-        self.roles.insert(address, (role, log));
-    }
-
     pub fn note_disk_write(&mut self, machine: Ipv4Addr) {
         *self.disk_writes.entry(machine).or_default() += 1;
     }

@@ -3,8 +3,8 @@
 //! Its modules:
 //!
 //! - `sys`: all `unsafe` code: ptrace, seccomp, the shared clock page.
-//! - `busy_loops`, `clock`, `devices`, `layout`, `memory`, `mirror`, `network`, `processor`,
-//!   `race_points`, `random`, `sandbox`, `stacks`, `vdso`: independent of `world`.
+//! - `busy_loops`, `clock`, `devices`, `layout`, `maps`, `memory`, `mirror`, `network`,
+//!   `processor`, `race_points`, `random`, `sandbox`, `stacks`, `vdso`: independent of `world`.
 //! - `world`, `exec`, `instruction`: threads, processes and machines; the set-up of a new program;
 //!   single steps.
 //! - `slow_points`, `watchdog`, `deadlock`: delay injection; spin loops; deadlock detection.
@@ -19,6 +19,7 @@ mod devices;
 mod exec;
 mod instruction;
 mod layout;
+mod maps;
 mod memory;
 mod messages;
 mod mirror;

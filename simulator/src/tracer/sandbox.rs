@@ -127,7 +127,7 @@ fn in_sandbox<T>(
     // This descriptor belongs to the old mount namespace, where the directory stays writable.
     let directory =
         File::open(&config.directory).doing(&format!("opening {}", config.directory.display()))?;
-    let outside = path_of(&directory);
+    let outside = link_of(&directory).join(".");
     rustix::process::setsid().doing("starting a session")?;
     sys::unshare(libc::CLONE_NEWNS).doing("creating a mount namespace")?;
     for (substitute, file) in &config.probes.substitutes {
@@ -177,8 +177,9 @@ pub fn first_command(config: &Config) -> io::Result<Command> {
     Ok(command)
 }
 
-fn path_of(file: &impl AsRawFd) -> PathBuf {
-    format!("/proc/self/fd/{}/.", file.as_raw_fd()).into()
+/// Returns the link in `/proc` to an open file of this process.
+pub fn link_of(file: &impl AsRawFd) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
 /// Returns an `O_PATH` descriptor of `path`, as a process with this `root` sees it. Neither links
@@ -199,6 +200,13 @@ pub fn open_in_root(root: &Path, path: &Path) -> Result<OwnedFd, Errno> {
             opened => return opened,
         }
     }
+}
+
+/// Opens a file of [`open_in_root`] for reading, if it is a regular one.
+pub fn open_file_in_root(root: &Path, path: &Path) -> Option<File> {
+    let handle = open_in_root(root, path).ok()?;
+    let link = link_of(&handle);
+    if link.is_file() { File::open(link).ok() } else { None }
 }
 
 fn is_replaced(path: &Path) -> bool {

@@ -9,7 +9,7 @@ use std::os::fd::AsFd;
 use std::time::{Duration, Instant, SystemTime};
 
 use rand::Rng as _;
-use rustix::event::{PollFd, Timespec, poll};
+use rustix::event::PollFd;
 use rustix::io::retry_on_intr;
 
 use super::busy_loops::MAX_LOOPS;
@@ -141,26 +141,26 @@ pub fn supervise(
         calls: 0,
     };
     let exit_code = scheduler.run(await_inspection);
-    scheduler.world.devices.stop();
-    let digest = scheduler.world.trace.finish().doing("writing the trace")?;
-    let elapsed = Duration::from_nanos(scheduler.world.now_ns.cast_unsigned());
+    let Scheduler { mut world, slow_points, calls, .. } = scheduler;
+    world.devices.stop();
+    let digest = world.trace.finish().doing("writing the trace")?;
     let kernel = rustix::system::uname().release().to_string_lossy().into_owned();
     Ok(Summary {
         exit_code: exit_code?,
-        elapsed,
-        calls: scheduler.calls,
+        elapsed: Duration::from_nanos(world.now_ns.cast_unsigned()),
+        calls,
         digest,
-        stalls: scheduler.slow_points.stalls,
-        busy_loops: scheduler.world.busy_loops.into_found(),
+        stalls: slow_points.stalls,
+        busy_loops: world.busy_loops.into_found(),
         machine: [
             ("the kernel".to_owned(), kernel),
-            ("the processor".to_owned(), scheduler.world.processor.identity()),
+            ("the processor".to_owned(), world.processor.identity()),
         ]
         .into(),
-        costs: scheduler.world.costs.into_iter().collect(),
-        programs: scheduler.world.programs,
-        missing: scheduler.world.missing,
-        effects: scheduler.world.effects.kept.into(),
+        costs: world.costs.into_iter().collect(),
+        programs: world.programs,
+        missing: world.missing,
+        effects: world.effects.kept.into(),
     })
 }
 
@@ -183,8 +183,7 @@ impl Scheduler {
     fn run(&mut self, await_inspection: &dyn Fn() -> std::io::Result<()>) -> Result<u8, Error> {
         let mut must_poll = false;
         loop {
-            let first = self.world.first;
-            if let Some(&code) = self.world.exit_codes.get(&first) {
+            if let Some(&code) = self.world.exit_codes.get(&self.world.first) {
                 return Ok(code);
             }
             let now = self.world.since_origin();
@@ -273,8 +272,7 @@ impl Scheduler {
                 owners.push(tid);
             }
         }
-        retry_on_intr(|| poll(&mut descriptors, Some(&Timespec::default())))
-            .doing("polling descriptors")?;
+        sys::poll_now(&mut descriptors).doing("polling descriptors")?;
         for (tid, descriptor) in owners.into_iter().zip(&descriptors) {
             if !descriptor.revents().is_empty() {
                 woken.push(tid);
@@ -338,8 +336,6 @@ impl Scheduler {
                     let child = sys::event_message(tid).doing(TRACING)?;
                     self.world.adopt(tid, child)?;
                     self.slow_points.at_new_thread(&mut self.world, child);
-                    self.world.thread(child).single_step_limit =
-                        self.slow_points.initial_single_step_limit(&self.world, child);
                     if is_vfork {
                         self.world.thread(tid).state = State::Vforked(child);
                         return Ok(());
@@ -490,7 +486,7 @@ impl Scheduler {
             self.world.is_on_node(tid) && self.world.process_of(tid).has_received_sigterm;
         let limit_ns = monotonic_ns + if is_ending { SHUTDOWN_SLICE_NS } else { SLICE_NS };
         self.world.page.set_now(before_ns);
-        self.world.page.set(monotonic_ns + self.read_ns, clock.lead_ns(), limit_ns);
+        self.world.page.set(monotonic_ns + self.read_ns, clock.lead_ns, limit_ns);
         let stop = self.next_stop(tid, signal)?;
         self.files.settle_creation();
         self.files.stamps.settle(clock.read(ClockKind::Wall, before_ns));

@@ -38,8 +38,8 @@ use super::instruction::{Instruction, Stepped, step};
 use super::memory::Memory;
 use super::race_points::{BreakpointSource, Modules, SIGNATURE_BYTES, signature};
 use super::random::CheapRng;
-use super::sys::{Event, Registers, Tid};
-use super::world::{FileId, State, World};
+use super::sys::{Event, FileId, Registers, Tid};
+use super::world::World;
 use crate::{Config, Error, Site, Stall};
 
 /// The length of a stall. Most must exceed 5 ms, after which Python hands over its global lock, and
@@ -337,11 +337,14 @@ impl SlowPoints {
             && world.busy_loops.of(process.cost_index).is_none()
     }
 
-    /// Gives breakpoints to a standalone command that has just created its first thread.
+    /// Gives breakpoints to a standalone command that has just created its first thread. A new
+    /// thread may start with single steps.
     pub fn at_new_thread(&mut self, world: &mut World, tid: Tid) {
         if world.is_standalone_command && world.is_on_node(tid) && world.thread(tid).process != tid
         {
             self.choose_breakpoint_source(world, tid);
+            world.thread(tid).single_step_limit =
+                self.may_single_step(world, tid).then_some(FIRST_SINGLE_STEP_LIMIT);
         }
     }
 
@@ -351,11 +354,7 @@ impl SlowPoints {
         }
         // A child of vfork(2) shares its parent's memory, and the parent would not recognize
         // breakpoints set there.
-        if !world
-            .threads
-            .values()
-            .any(|thread| matches!(thread.state, State::Vforked(child) if child == tid))
-        {
+        if world.vfork_parent(tid).is_none() {
             let seed = self.programs.seed.fork("race points");
             world.process_of(tid).breakpoint_source = BreakpointSource::find(
                 tid,
@@ -392,14 +391,6 @@ impl SlowPoints {
         let bucket_full_at_ns =
             self.bucket_full_at_ns.get(&world.threads[&tid].machine).unwrap_or(&0);
         bucket_full_at_ns - world.now_ns < TIME_PER_STALL * (burst_ns - STALL_NS.end())
-    }
-
-    /// Returns the single-step limit of a new thread, or `None` if it starts at full speed.
-    pub fn initial_single_step_limit(&self, world: &World, tid: Tid) -> Option<u32> {
-        (world.is_standalone_command
-            && world.threads[&tid].process != tid
-            && self.may_single_step(world, tid))
-        .then_some(FIRST_SINGLE_STEP_LIMIT)
     }
 
     /// Returns the addresses at which a thread is to stop, with 0 for a free slot.
@@ -484,10 +475,9 @@ impl SlowPoints {
     ) -> Decision {
         let address = world.process_of(tid).layout.without_gap(registers.rip);
         let points = &mut self.programs.of(world, tid).points;
-        points
-            .iter_mut()
-            .filter(|point| point.address == address)
-            .for_each(|point| point.hits += 1);
+        for point in points.iter_mut().filter(|point| point.address == address) {
+            point.hits += 1;
+        }
         let hits_since_call = world.thread(tid).since_call.hits;
         let location = Location::Breakpoint {
             hits_since_call,
@@ -545,13 +535,12 @@ impl SlowPoints {
             LATER_SINGLE_STEP_LIMIT
         });
 
-        let thread = world.thread(tid);
         let (is_slow, occasion) = match location {
             Location::Call { .. } => (stats.is_slow && self.has_slow_calls, 0),
             Location::LogLine { words } => (stats.is_slow && self.has_slow_calls, words),
             Location::Breakpoint { hits_since_call, .. } => (true, hits_since_call.into()),
         };
-        let mut random = thread.random.independent(occasion);
+        let mut random = world.thread(tid).random.independent(occasion);
 
         let stalls = is_slow
             && random.random_range(0..STALL_INTERVAL_NS) < absence_ns.min(STALL_INTERVAL_NS / 2)

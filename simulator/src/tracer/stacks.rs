@@ -5,8 +5,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fs::File;
-use std::os::fd::AsRawFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use addr2line::Context;
 use addr2line::gimli::{
@@ -16,11 +15,11 @@ use addr2line::gimli::{
 use labrys_sort::InsertAll as _;
 use object::{Object, ObjectSection, ObjectSegment, ReadCache, SymbolMap, SymbolMapName};
 use rustc_hash::FxHashMap;
-use rustix::fs::{FileType, fstat};
 
+use super::maps::Mapping;
 use super::memory::Memory;
-use super::sandbox::open_in_root;
-use super::sys::{self, Tid};
+use super::sandbox::open_file_in_root;
+use super::sys::{self, FileId, Tid};
 use crate::probe::Frame;
 
 /// The maximum depth of unwinding. It trades reaching the user's code beneath library frames
@@ -30,7 +29,7 @@ const MAX_FRAMES: usize = 16;
 /// The executables and libraries that have been read, by their device, inode and path. `None` for
 /// one that cannot be read.
 #[derive(Default)]
-pub struct Stacks(FxHashMap<String, Option<Module>>);
+pub struct Stacks(FxHashMap<(FileId, PathBuf), Option<Module>>);
 
 impl Stacks {
     /// Returns the innermost frames of a thread, as far as they can be found.
@@ -64,20 +63,11 @@ impl Stacks {
     /// Returns the frames and the unwind rule at `address`, or `None` for generated code. `maps`
     /// has the format of proc_pid_maps(5).
     fn look_up(&mut self, tid: Tid, maps: &str, address: u64) -> Option<(Vec<Frame>, Layout)> {
-        let hex = |text| u64::from_str_radix(text, 16).ok();
-        let (file, offset) = maps.lines().find_map(|line| {
-            let [range, access, offset, file] = line.splitn(4, ' ').collect::<Vec<_>>()[..] else {
-                return None;
-            };
-            let (start, end) = range.split_once('-')?;
-            if !access.contains('x') || !(hex(start)?..hex(end)?).contains(&address) {
-                return None;
-            }
-            Some((file, address - hex(start)? + hex(offset)?))
-        })?;
-        let path = Path::new(&file[file.find('/')?..]);
+        let mapping = Mapping::at(maps, address).filter(|mapping| mapping.access.contains('x'))?;
+        let path = Path::new(&mapping.path[mapping.path.find('/')?..]);
         let read = || Module::read(open_program(format!("/proc/{tid}/root").as_ref(), path)?, path);
-        self.0.entry(file.to_owned()).or_insert_with(read).as_mut()?.at(offset)
+        let module = self.0.entry((mapping.file, path.to_owned())).or_insert_with(read).as_mut()?;
+        module.at(mapping.offset_of(address))
     }
 }
 
@@ -86,11 +76,7 @@ impl Stacks {
 fn open_program(root: &Path, path: &Path) -> Option<File> {
     // After chroot(2), the kernel still reports the whole path.
     let inside = path.strip_prefix(root.read_link().ok()?).unwrap_or(path);
-    let handle = open_in_root(root, inside).ok()?;
-    if !FileType::from_raw_mode(fstat(&handle).ok()?.st_mode).is_file() {
-        return None;
-    }
-    File::open(format!("/proc/self/fd/{}", handle.as_raw_fd())).ok()
+    open_file_in_root(root, inside)
 }
 
 /// How to find the caller's registers (DWARF 5, section 6.4).

@@ -10,10 +10,14 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use libc::{c_int, c_long, c_uint, c_void};
-use rustix::io::{Errno, Result};
+use rustix::event::{PollFd, Timespec, poll};
+use rustix::io::{Errno, Result, retry_on_intr};
 
 /// The ID of a thread. That of a process is the ID of its first thread.
 pub type Tid = i32;
+
+/// The real device and inode numbers of a file.
+pub type FileId = (u64, u64);
 
 pub type Registers = libc::user_regs_struct;
 
@@ -402,6 +406,12 @@ pub fn start_ticks(interval: Duration) -> Result<()> {
         .map(drop)
 }
 
+/// Polls without waiting, and survives a [tick](start_ticks). Returns how many descriptors have
+/// events.
+pub fn poll_now(descriptors: &mut [PollFd<'_>]) -> Result<usize> {
+    retry_on_intr(|| poll(descriptors, Some(&Timespec::default())))
+}
+
 /// Like [`io::copy`], but survives a [tick](start_ticks). For two files, that function calls
 /// sendfile(2), and does not retry `EINTR`.
 pub fn copy(from: &mut dyn io::Read, to: &mut dyn io::Write) -> io::Result<u64> {
@@ -621,7 +631,7 @@ pub fn trap_cpuid() -> Result<()> {
     checked(unsafe { libc::syscall(libc::SYS_arch_prctl, ARCH_SET_CPUID, 0) }).map(drop)
 }
 
-/// Returns the real CPU time of a process, to the nanosecond.
+/// Returns the real CPU time of a process, or of this one for 0, to the nanosecond.
 pub fn cpu_time(process: Tid) -> Result<Duration> {
     // As clock_getcpuclockid(3) computes it.
     let clock = !process << 3 | 2;

@@ -17,19 +17,18 @@
 //! matter where the thread was.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use labrys_sort::SharedSort as _;
 use rand::Rng as _;
 use rustc_hash::FxHashMap;
-use rustix::time::{ClockId, clock_gettime};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::busy_loops::{ITERATIONS_PER_STALL, MIN_CPU_TIME};
 use super::clock::{MICROSECOND, MILLISECOND, SECOND};
 use super::instruction::{Instruction, Stepped, step};
-use super::sys::{self, Event, Plain, Registers, Tid, Until};
-use super::world::{FileId, Process, Stat, State, Thread, World};
+use super::sys::{self, Event, FileId, Plain, Registers, Tid, Until};
+use super::world::{Process, Stat, State, Thread, World};
 use crate::Error;
 use crate::error::Doing;
 
@@ -91,7 +90,7 @@ pub struct Watchdog {
     /// The addresses of the tight spin loops of each program, the latest first.
     spin_points: FxHashMap<FileId, Vec<u64>>,
     /// The supervisor's CPU time and the real time when SIGTERM or SIGINT came.
-    interrupted_at: Option<(Duration, Duration)>,
+    interrupted_at: Option<(Duration, Instant)>,
     has_time_sliced: bool,
 }
 
@@ -101,17 +100,15 @@ impl Watchdog {
     /// # Errors
     /// Fails if the programs take too long to end after that.
     pub fn check_interrupt(&mut self, world: &mut World) -> Result<(), Error> {
-        let read = |clock| Duration::try_from(clock_gettime(clock)).unwrap_or_default();
-        let cpu_time = || read(ClockId::ProcessCPUTime);
-        let real_time = || read(ClockId::Monotonic);
+        let cpu_time = || sys::cpu_time(0).unwrap_or_default();
         if sys::take_interrupt() {
-            self.interrupted_at.get_or_insert_with(|| (cpu_time(), real_time()));
+            self.interrupted_at.get_or_insert_with(|| (cpu_time(), Instant::now()));
             sys::kill(world.first, None, libc::SIGTERM).doing("passing on a signal")?;
             world.signalled(world.first, None);
         }
         if self
             .interrupted_at
-            .is_some_and(|(cpu, real)| cpu_time() > cpu + GRACE || real_time() > real + MAX_GRACE)
+            .is_some_and(|(cpu, real)| cpu_time() > cpu + GRACE || real.elapsed() > MAX_GRACE)
         {
             Err(Error::Interrupted)
         } else {

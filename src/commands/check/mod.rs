@@ -58,12 +58,6 @@ pub(crate) struct Row {
     counterexample: Option<String>,
 }
 
-impl Row {
-    fn validity(&self) -> Option<Validity> {
-        self.verdict.as_ref().map(|verdict| verdict.validity)
-    }
-}
-
 pub fn run(arguments: &Arguments) -> Outcome {
     let page = arguments.counterexamples.as_deref().map(|page| ("--counterexamples", page));
     let mut written = page.into_iter().chain(arguments.outputs.named());
@@ -132,7 +126,7 @@ fn check_all(found: &[Found], arguments: &Arguments, pipeline: &mut Pipeline<'_>
     if let Some(page) = arguments.counterexamples.as_ref()
         && rows.iter().any(|row| row.verdict.is_some())
     {
-        write_counterexamples(page, arguments, &rows).map_err(Failure::environment)?;
+        write_counterexamples(page, arguments, &rows)?;
     }
     Ok(rows.iter().map(|row| row.code).max_by_key(|code| severity(*code)).unwrap_or(exit::USAGE))
 }
@@ -258,8 +252,9 @@ fn show(
     let page =
         arguments.report.as_ref().map(|directory| report::write(directory, &inputs)).transpose()?;
     pipeline.add(Suite::of(&inputs, page.as_deref()));
-    let heading =
-        format!("{}: {} ({} operations)", row.file, word(verdict.validity), row.operations);
+    let word =
+        if verdict.validity == Validity::Invalid { "INVALID" } else { verdict.validity.name() };
+    let heading = format!("{}: {word} ({} operations)", row.file, row.operations);
     if !is_alone && verdict.validity != Validity::Valid {
         println!("{heading}  {}", summary::sentence(&inputs));
     } else if verdict.validity == Validity::Valid && page.is_none() {
@@ -315,23 +310,14 @@ fn write_counterexamples(page: &Path, arguments: &Arguments, rows: &[Row]) -> an
     write_file(page, &text)
 }
 
-fn word(validity: Validity) -> &'static str {
-    match validity {
-        Validity::Valid => "valid",
-        Validity::Invalid => "INVALID",
-        Validity::Unknown(_) => "unknown",
-    }
-}
-
 /// Counts the verdicts of several histories, and states their caveats once.
 fn totals(rows: &[Row]) -> String {
-    let count = |name| rows.iter().filter(|row| row.validity().map(Validity::name) == name).count();
-    let [valid, invalid, unknown] = ["valid", "invalid", "unknown"].map(|name| count(Some(name)));
-    let mut text = format!(
-        "{valid} valid, {invalid} invalid, {unknown} unknown, {} not checked\n",
-        count(None)
-    );
     let verdicts = || rows.iter().flat_map(|row| &row.verdict);
+    let count = |name| verdicts().filter(|verdict| verdict.validity.name() == name).count();
+    let [valid, invalid, unknown] = ["valid", "invalid", "unknown"].map(count);
+    let unchecked = rows.len() - verdicts().count();
+    let mut text =
+        format!("{valid} valid, {invalid} invalid, {unknown} unknown, {unchecked} not checked\n");
     let caveats: [(_, BTreeSet<&String>); 3] = [
         ("warning", rows.iter().flat_map(|row| &row.warnings).collect()),
         ("assumed", verdicts().flat_map(|verdict| &verdict.assumptions).collect()),

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use anyhow::Context;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -313,7 +312,7 @@ fn model(name: &str) -> Result<String, String> {
 
 /// Parses a duration, rounded up to milliseconds.
 fn milliseconds(text: &str) -> Result<u64, humantime::DurationError> {
-    let duration: Duration = humantime::parse_duration(text)?;
+    let duration = humantime::parse_duration(text)?;
     Ok(u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX))
 }
 

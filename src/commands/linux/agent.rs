@@ -4,11 +4,10 @@
 use std::path::PathBuf;
 
 use anyhow::Context;
-use labrys_nemesis::{Programs, ignore_terminal_signals, machine_clock};
+use labrys_nemesis::{ignore_terminal_signals, machine_clock};
 use labrys_testbed::agent::{ThisMachine, attach, serve, serve_healing, take_listener};
 
-use super::processes::{CPU, PACKETS, this_program};
-use crate::exit::{Failure, Outcome};
+use super::processes::{programs, this_program};
 
 pub const NAME: &str = "agent";
 
@@ -51,34 +50,24 @@ struct NodeDirectory {
     directory: PathBuf,
 }
 
-pub fn run(arguments: &Arguments) -> Outcome {
+pub fn run(arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
         Command::Attach(NodeDirectory { directory }) => {
-            let node = directory.to_string_lossy().into_owned();
-            let serve = [NAME, "serve", "--directory"].map(str::to_owned).into_iter().chain([node]);
-            attach(directory, &serve.collect::<Vec<_>>()).map(|()| 0).map_err(Failure::environment)
+            let serve =
+                [NAME, "serve", "--directory", &directory.to_string_lossy()].map(str::to_owned);
+            attach(directory, &serve)?;
         }
-        Command::Serve(_) => run_agent().map_err(Failure::environment),
+        Command::Serve(_) => {
+            ignore_terminal_signals().context("detaching from the terminal")?;
+            tracing_subscriber::fmt().with_ansi(false).with_writer(std::io::stderr).init();
+            serve(&take_listener()?, programs(this_program(&[NAME, "clock"])))?;
+        }
         Command::Clock { directory, words } => {
-            let output = machine_clock::execute(directory, &mut ThisMachine, words);
-            println!("{}", output?);
-            Ok(0)
+            println!("{}", machine_clock::execute(directory, &mut ThisMachine, words)?);
         }
         Command::Heal { node, force } => {
             serve_healing(&node.directory, *force, std::io::stdin().lock(), std::io::stdout())?;
-            Ok(0)
         }
     }
-}
-
-fn run_agent() -> anyhow::Result<u8> {
-    ignore_terminal_signals().context("detaching from the terminal")?;
-    tracing_subscriber::fmt().with_ansi(false).with_writer(std::io::stderr).init();
-    let programs = Programs {
-        packets: this_program(&[PACKETS]),
-        cpu: this_program(&[CPU]),
-        clock: this_program(&[NAME, "clock"]),
-    };
-    serve(&take_listener()?, programs)?;
-    Ok(0)
+    Ok(())
 }

@@ -147,7 +147,7 @@ fn run_gate(
         Settings { seed: *seed, shard, jobs: limits.jobs, out: out.clone(), resume: limits.resume };
     interrupt::install()?;
     let mut gate = Gate::new(file, &settings, pipeline.tester()?).map_err(Failure::of)?;
-    let progress = progress::Campaign::start(gate.remaining_runs(), gate.ledger().budget_left());
+    let progress = progress::Campaign::start(gate.remaining_runs(), gate.ledger.budget_left());
     let observer = Observer {
         on_result: &|run| progress.add(run),
         save: &|results| pipeline.save(Summary::of(results, Vec::new()).suites()),
@@ -157,8 +157,8 @@ fn run_gate(
         None => gate.run_locally(&observer),
     }
     drop(progress);
-    let notes = gate.ledger().conclude();
-    let written = gate.write_results().inspect(|()| gate.ledger().close());
+    let notes = gate.ledger.conclude();
+    let written = gate.write_results().inspect(|()| gate.ledger.close());
     let outcome =
         after_writing(written, report(&gate.results(), Vec::new(), output.json, pipeline));
     print!("{notes}");

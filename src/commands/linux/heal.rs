@@ -80,7 +80,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
 }
 
 fn heal_here(run: &LocalRun, arguments: &Arguments) -> Outcome {
-    if let Liveness::Alive { init, .. } = run.liveness()? {
+    if let Liveness::Alive { init } = run.liveness()? {
         if !arguments.end {
             return Err(Failure::environment(anyhow!(
                 "the run is still running: its first process is {} ({}). Wait for it to finish, \

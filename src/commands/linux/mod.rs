@@ -17,17 +17,7 @@ pub mod sim;
 pub mod system;
 pub mod test;
 
-use std::path::Path;
-
 use labrys_campaign::Tester;
-use labrys_run::campaign_file::CampaignFile;
-
-use self::progress::tell;
-use crate::exit::Failure;
-
-fn read_campaign(path: Option<&Path>) -> Result<Option<CampaignFile>, Failure> {
-    path.map(|path| CampaignFile::read(path, &tell)).transpose().map_err(Failure::of)
-}
 
 /// Parses a positive count.
 pub fn at_least_one(text: &str) -> Result<u64, String> {
@@ -36,6 +26,6 @@ pub fn at_least_one(text: &str) -> Result<u64, String> {
 }
 
 /// Returns a tester that executes each run by starting another `labrys` process.
-fn tester() -> anyhow::Result<Tester> {
+pub fn tester() -> anyhow::Result<Tester> {
     Ok(Tester::new(std::env::current_exe()?, progress::log))
 }

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use labrys_nemesis::Programs;
+use labrys_run::faults::serve_nemesis;
 use labrys_run::{runner, system_check};
 
 use super::agent;
@@ -12,8 +13,8 @@ use crate::exit::{Failure, Outcome};
 
 const DISK: &str = labrys_testbed::disks::DISK_PROCESS;
 const CONTAINER: &str = labrys_testbed::image::CONTAINER_PROCESS;
-pub const PACKETS: &str = "packet-process";
-pub const CPU: &str = "cpu-process";
+const PACKETS: &str = "packet-process";
+const CPU: &str = "cpu-process";
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -58,19 +59,22 @@ pub enum Command {
 
 pub fn run(command: Command) -> Outcome {
     match command {
-        Command::Agent(arguments) => agent::run(&arguments),
-        Command::NemesisProcess { setup } => serve_nemesis(&setup),
-        Command::RunProcess => Ok(runner::serve(labrys_suites::find).map(|()| 0)?),
-        Command::SystemCheckProcess => Ok(system_check::serve().map(|()| 0)?),
-        Command::SupervisorProcess => Ok(runner::serve_supervisor().map(|()| 0)?),
-        Command::SupervisedRun => Ok(runner::serve_supervised(labrys_suites::find).map(|()| 0)?),
-        Command::DiskProcess { commands } => Ok(labrys_nemesis::run_disk(&commands).map(|()| 0)?),
-        Command::ContainerProcess { words } => enter_image(&words),
-        Command::PacketProcess { commands } => {
-            Ok(labrys_nemesis::hold_packets(&commands).map(|()| 0)?)
+        Command::Agent(arguments) => agent::run(&arguments)?,
+        Command::NemesisProcess { setup } => serve_nemesis(&setup, programs(Vec::new()))?,
+        Command::RunProcess => runner::serve(labrys_suites::find)?,
+        Command::SystemCheckProcess => system_check::serve()?,
+        Command::SupervisorProcess => runner::serve_supervisor()?,
+        Command::SupervisedRun => runner::serve_supervised(labrys_suites::find)?,
+        Command::DiskProcess { commands } => labrys_nemesis::run_disk(&commands)?,
+        Command::ContainerProcess { words } => {
+            // This returns only if the program cannot be executed.
+            let (code, error) = labrys_testbed::image::launch(Path::new(&words[0]), &words[1..]);
+            return Err(Failure { code, error });
         }
-        Command::CpuProcess { commands } => Ok(labrys_nemesis::limit_cpu(&commands).map(|()| 0)?),
+        Command::PacketProcess { commands } => labrys_nemesis::hold_packets(&commands)?,
+        Command::CpuProcess { commands } => labrys_nemesis::limit_cpu(&commands)?,
     }
+    Ok(0)
 }
 
 /// Returns a command line that starts this program again, even if its binary has been replaced on
@@ -80,19 +84,7 @@ pub fn this_program(arguments: &[&str]) -> Vec<String> {
     std::iter::once(format!("/proc/{}/exe", std::process::id())).chain(arguments).collect()
 }
 
-/// Runs the nemesis of a local run.
-fn serve_nemesis(setup: &Path) -> Outcome {
-    let programs = Programs {
-        packets: this_program(&[PACKETS]),
-        cpu: this_program(&[CPU]),
-        clock: Vec::new(),
-    };
-    labrys_run::faults::serve_nemesis(setup, programs)?;
-    Ok(0)
-}
-
-/// Becomes a program in an image. `words` are a launcher and its arguments.
-fn enter_image(words: &[OsString]) -> Outcome {
-    let (code, error) = labrys_testbed::image::launch(Path::new(&words[0]), &words[1..]);
-    Err(Failure { code, error })
+/// Returns the helpers of a nemesis, with the command line of the one for the machine's `clock`.
+pub fn programs(clock: Vec<String>) -> Programs {
+    Programs { packets: this_program(&[PACKETS]), cpu: this_program(&[CPU]), clock }
 }

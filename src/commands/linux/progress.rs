@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
@@ -11,6 +11,7 @@ use labrys_checker::verdict::Validity;
 use labrys_run::recorded::result::RunResult;
 use labrys_run::runner::{Listener, Message};
 use labrys_run::under_test::trial::StepStatus;
+use labrys_testbed::process::lock;
 
 use crate::output::sanitized;
 
@@ -25,7 +26,7 @@ static SHOWN: Mutex<Option<ProgressBar>> = Mutex::new(None);
 
 /// Runs `print` while the display of a series is hidden.
 pub fn suspend(print: impl FnOnce()) {
-    let bar = SHOWN.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let bar = lock(&SHOWN).clone();
     bar.unwrap_or_else(ProgressBar::hidden).suspend(print);
 }
 
@@ -44,7 +45,7 @@ pub fn of_run<T>(run: impl FnOnce(Listener<'_>) -> T) -> T {
     let logged = Mutex::new((String::new(), Instant::now()));
     let result = run(&|message| match &message {
         Message::Progress(line) if bar.is_hidden() => {
-            let (activity, due) = &mut *logged.lock().unwrap_or_else(PoisonError::into_inner);
+            let (activity, due) = &mut *lock(&logged);
             // The numbers of a line change all the time.
             let current = line.split(char::is_numeric).next().unwrap_or_default();
             if activity != current {
@@ -115,7 +116,7 @@ impl Campaign {
         } else {
             bar.enable_steady_tick(REDRAW_INTERVAL);
         }
-        *SHOWN.lock().unwrap_or_else(PoisonError::into_inner) = Some(bar);
+        *lock(&SHOWN) = Some(bar);
         Campaign { counts, _running: running }
     }
 
@@ -131,7 +132,7 @@ impl Campaign {
 
 impl Drop for Campaign {
     fn drop(&mut self) {
-        if let Some(bar) = SHOWN.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(bar) = lock(&SHOWN).take() {
             bar.finish_and_clear();
         }
     }

@@ -149,7 +149,7 @@ impl SeriesArguments {
         let keep_going = self.keep_going || self.repeat.is_some();
         Ok((
             Series {
-                seeds: self.seeds(ledger.seed())?,
+                seeds: self.seeds(ledger.seed)?,
                 budget: ledger.budget_left(),
                 jobs,
                 keep_going,
@@ -224,17 +224,12 @@ pub fn run(
         print_json(&to_json(&runs, &summaries, first_seed, elapsed, directory.as_ref()))?;
     }
     let failed = runs.iter().find_map(|run| Some((run, run.error.as_ref()?)));
-    let failed = if validity != Validity::Invalid && interrupt::received().is_none() {
-        failed
-    } else {
-        None
-    };
     let outcome = match failed {
-        Some((run, error)) if run.is_usage_error => {
-            Err(Failure::usage(anyhow!("seed {}: {error}", run.seed)))
+        Some((run, error)) if validity != Validity::Invalid && interrupt::received().is_none() => {
+            let code = if run.is_usage_error { exit::USAGE } else { exit::ENVIRONMENT };
+            Err(Failure { code, error: anyhow!("seed {}: {error}", run.seed) })
         }
-        Some((run, error)) => Err(Failure::environment(anyhow!("seed {}: {error}", run.seed))),
-        None => Ok(exit::of(validity)),
+        Some(_) | None => Ok(exit::of(validity)),
     };
     after_writing(written, outcome)
 }

@@ -120,9 +120,7 @@ pub fn run(mut arguments: Arguments) -> Outcome {
     let start =
         runs.reproduce(&config, arguments.run_directory(), arguments.repeat, prefers_simulator);
     let Some(mut start) = start.map_err(Failure::of)? else {
-        if interrupt::received().is_some() {
-            return Err(Failure::interrupted());
-        }
+        interrupt::check().map_err(Failure::of)?;
         eprintln!(
             "labrys: nothing to shrink: the violation did not reproduce. Try a larger --repeat or \
              --budget"
@@ -158,7 +156,7 @@ fn request(arguments: &Arguments) -> anyhow::Result<RunRequest> {
     let request = match read_campaign(arguments)? {
         Some(file) => file.request(given.or(file.options.clone())),
         None if given.testbed.is_none() => {
-            RunRequest::new(simulated_options(&arguments.options, None)?)
+            RunRequest::new(simulated_options(arguments.options.clone(), None)?)
         }
         None => RunRequest::new(given),
     };

@@ -1,13 +1,10 @@
 //! `labrys sim`: `labrys test` in the simulator.
 
-use std::path::PathBuf;
-
 use labrys_config::{ConfigError, TestOptions, TestbedKind, invalid};
 use labrys_faults::types::DiskKind;
 
-use super::test::{RunArguments, execute};
-use crate::exit::{Failure, Outcome};
-use crate::pipeline::Pipeline;
+use super::test::{RunArguments, merged};
+use crate::exit::Outcome;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -26,20 +23,12 @@ const MORE_EXAMPLES: &str = "
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES, after_long_help = format!("{EXAMPLES}{MORE_EXAMPLES}"))]
 pub struct Arguments {
-    /// TOML file with options; the command line overrides it
-    #[arg(value_name = "CAMPAIGN.TOML")]
-    campaign: Option<PathBuf>,
     #[command(flatten)]
-    run: RunArguments,
+    shared: RunArguments,
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
-    Pipeline::run(&arguments.run.outputs, |pipeline| {
-        let file = super::read_campaign(arguments.campaign.as_deref())?;
-        let from_file = file.as_ref().map(|file| file.options.clone());
-        let options = arguments.run.given().and_then(|given| simulated_options(&given, from_file));
-        execute(options.map_err(Failure::usage)?, &arguments.run, file.as_ref(), pipeline)
-    })
+    arguments.shared.run(simulated_options)
 }
 
 /// Merges the command line with a campaign file, for the simulator.
@@ -48,7 +37,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
 /// Fails if the command line names a testbed other than the simulator. A testbed in the file is
 /// ignored, because the file can come from a real run.
 pub(super) fn simulated_options(
-    given: &TestOptions,
+    given: TestOptions,
     file: Option<TestOptions>,
 ) -> Result<TestOptions, ConfigError> {
     if let Some(testbed) = given.testbed.filter(|testbed| *testbed != TestbedKind::Sim) {
@@ -56,7 +45,6 @@ pub(super) fn simulated_options(
             format!("this command runs in the simulator, not on `{testbed}`. Remove --testbed");
         return Err(invalid("--testbed", problem));
     }
-    let randomize = file.is_none();
     // These options apply only to real nodes.
     let file = file.map(|file| TestOptions {
         hosts: None,
@@ -64,7 +52,5 @@ pub(super) fn simulated_options(
         disk: file.disk.filter(|disk| *disk != DiskKind::Ext4),
         ..file
     });
-    let options = given.clone().or(file.unwrap_or_default());
-    let swarm = options.swarm.or(Some(randomize));
-    Ok(TestOptions { testbed: Some(TestbedKind::Sim), swarm, ..options })
+    Ok(TestOptions { testbed: Some(TestbedKind::Sim), ..merged(given, file) })
 }

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use labrys_catalog::compose;
 use labrys_catalog::system::{System, find_programs};
+use labrys_catalog::{compose, load};
 use labrys_config::files::write_file;
 use labrys_config::{ConfigError, NO_WORKLOAD, interrupt};
 use labrys_run::runner::Message;
@@ -104,7 +104,7 @@ struct CheckArguments {
 fn list(json: bool) -> Outcome {
     let mut listed = Vec::new();
     for name in labrys_catalog::embedded::names() {
-        let system = labrys_catalog::load::find(name).map_err(Failure::usage)?;
+        let system = load::find(name).map_err(Failure::usage)?;
         // The installation command, if the system is not installed.
         let missing = match find_programs(&system) {
             Ok(_) => None,
@@ -119,9 +119,11 @@ fn list(json: bool) -> Outcome {
     }
     if json {
         print_json(&listed)?;
-        return Ok(0);
+    } else {
+        println!(
+            "\nTo test one: labrys test --system NAME. To add your own: labrys system new DIR"
+        );
     }
-    println!("\nTo test one: labrys test --system NAME. To add your own: labrys system new DIR");
     Ok(0)
 }
 
@@ -129,11 +131,9 @@ pub fn run(arguments: Arguments) -> Outcome {
     match arguments.command {
         Command::List { json } => list(json),
         Command::Bugs(arguments) => bugs::run(&arguments),
-        Command::Show { system } => {
-            show(&labrys_catalog::load::find(&system).map_err(Failure::usage)?)
-        }
+        Command::Show { system } => show(&load::find(&system).map_err(Failure::usage)?),
         Command::Install { system } => {
-            let program = labrys_catalog::load::install(&system).map_err(|error| match error {
+            let program = load::install(&system).map_err(|error| match error {
                 // The installer failed. Every other error means that the system's name or version
                 // is wrong.
                 ConfigError::Install(_) => Failure::environment(error),
@@ -143,7 +143,7 @@ pub fn run(arguments: Arguments) -> Outcome {
             Ok(0)
         }
         Command::Pull { system } => {
-            let system = labrys_catalog::load::find(&system).map_err(Failure::usage)?;
+            let system = load::find(&system).map_err(Failure::usage)?;
             if system.description.images().is_empty() {
                 return Err(Failure::usage(anyhow::anyhow!("`{}` has no images", system.name)));
             }
@@ -219,7 +219,7 @@ fn show(system: &System) -> Outcome {
 }
 
 fn copy(name: &str, directory: &Path) -> Outcome {
-    let files = labrys_catalog::load::files(name).map_err(Failure::usage)?;
+    let files = load::files(name).map_err(Failure::usage)?;
     // The README describes the original system and links into this repository.
     for (file, content) in files.into_iter().filter(|(file, _)| !file.ends_with(".md")) {
         let path = directory.join(file);

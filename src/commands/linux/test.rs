@@ -12,7 +12,7 @@ use labrys_run::recorded::runs;
 use labrys_run::runner::RunRequest;
 
 use super::series::{self, SeriesArguments};
-use super::{progress, read_campaign, run_output};
+use super::{progress, run_output};
 use crate::exit::{self, Failure, Outcome};
 use crate::pipeline::{Pipeline, PipelineFiles, after_writing};
 
@@ -36,11 +36,8 @@ A campaign file accepts the options of a run, and some that have no flag: see do
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES, after_long_help = format!("{EXAMPLES}{MORE_EXAMPLES}"))]
 pub struct Arguments {
-    /// TOML file with options; the command line overrides it
-    #[arg(value_name = "CAMPAIGN.TOML")]
-    campaign: Option<PathBuf>,
     #[command(flatten)]
-    run: RunArguments,
+    shared: RunArguments,
     /// Test the running cluster listed in this file
     ///
     /// Labrys does not start or stop its nodes, and injects faults only if the file allows it; see
@@ -52,8 +49,11 @@ pub struct Arguments {
 /// The options that `labrys test` and `labrys sim` share.
 #[derive(clap::Args)]
 pub struct RunArguments {
+    /// TOML file with options; the command line overrides it
+    #[arg(value_name = "CAMPAIGN.TOML")]
+    campaign: Option<PathBuf>,
     #[command(flatten)]
-    pub options: TestOptions,
+    options: TestOptions,
     #[command(flatten)]
     series: SeriesArguments,
     /// Reproduce a published bug from `labrys system bugs --list`
@@ -66,7 +66,7 @@ pub struct RunArguments {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    pub outputs: PipelineFiles,
+    outputs: PipelineFiles,
     /// The workload as a command, or a directory of them; see docs/services.md
     #[arg(last = true, value_name = "COMMAND")]
     words: Vec<String>,
@@ -74,7 +74,7 @@ pub struct RunArguments {
 
 impl RunArguments {
     /// Returns the options of the command line, and those that reproduce the bug named by `--bug`.
-    pub(super) fn given(&self) -> Result<TestOptions, ConfigError> {
+    fn given(&self) -> Result<TestOptions, ConfigError> {
         let mut given = self.options.clone();
         given.command = (!self.words.is_empty()).then(|| self.words.clone());
         let Some(name) = &self.bug else { return Ok(given) };
@@ -82,39 +82,46 @@ impl RunArguments {
         let options = given.or(labrys_catalog::bugs::find(&system, name)?.options(self.control));
         Ok(TestOptions { swarm: options.swarm.or(Some(false)), ..options })
     }
+
+    /// Runs the test. `merge` gets the options of the command line, and those of the campaign file.
+    pub(super) fn run(
+        &self,
+        merge: impl FnOnce(TestOptions, Option<TestOptions>) -> Result<TestOptions, ConfigError>,
+    ) -> Outcome {
+        Pipeline::run(&self.outputs, |pipeline| {
+            let file = self.campaign.as_ref().map(|path| CampaignFile::read(path, &progress::tell));
+            let file = file.transpose().map_err(Failure::of)?;
+            let from_file = file.as_ref().map(|file| file.options.clone());
+            let options = self.given().and_then(|given| merge(given, from_file));
+            execute(options.map_err(Failure::usage)?, self, file.as_ref(), pipeline)
+        })
+    }
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
-    Pipeline::run(&arguments.run.outputs, |pipeline| {
-        let file = read_campaign(arguments.campaign.as_deref())?;
-        let options = merged_options(arguments, file.as_ref()).map_err(Failure::usage)?;
-        execute(options, &arguments.run, file.as_ref(), pipeline)
+    arguments.shared.run(|mut given, mut file| {
+        // `labrys sim` replays a simulated run. This command tries its faults on real nodes.
+        if let Some(file) = &mut file {
+            file.testbed.take_if(|testbed| *testbed == TestbedKind::Sim);
+        }
+        if let Some(hosts) = &arguments.attach {
+            (given.testbed, given.hosts) = (Some(TestbedKind::Attached), Some(hosts.clone()));
+        }
+        Ok(merged(given, file))
     })
 }
 
 /// Merges the command line with the campaign file.
-fn merged_options(
-    arguments: &Arguments,
-    file: Option<&CampaignFile>,
-) -> Result<TestOptions, ConfigError> {
-    // `labrys sim` replays a simulated run. This command tries its faults on real nodes.
-    let from_file = file.map(|file| TestOptions {
-        testbed: file.options.testbed.filter(|testbed| *testbed != TestbedKind::Sim),
-        ..file.options.clone()
-    });
-    let mut given = arguments.run.given()?;
-    if let Some(hosts) = &arguments.attach {
-        (given.testbed, given.hosts) = (Some(TestbedKind::Attached), Some(hosts.clone()));
-    }
+pub(super) fn merged(given: TestOptions, file: Option<TestOptions>) -> TestOptions {
     // A file describes one particular test, so nothing is randomized by default.
-    let randomize = from_file.is_none();
-    let options = given.or(from_file.unwrap_or_default());
-    Ok(TestOptions { swarm: options.swarm.or(Some(randomize)), ..options })
+    let randomize = file.is_none();
+    let options = given.or(file.unwrap_or_default());
+    TestOptions { swarm: options.swarm.or(Some(randomize)), ..options }
 }
 
 /// Executes one run or a series, on any testbed. `file` is the campaign file, if the options come
 /// from one.
-pub(super) fn execute(
+fn execute(
     mut options: TestOptions,
     arguments: &RunArguments,
     file: Option<&CampaignFile>,

@@ -21,12 +21,11 @@ impl Node {
             return;
         }
         let count = (up_to.0 - self.delivered.0) as usize;
-        let entries = self.log.slice(self.delivered.next(), count, usize::MAX);
-        let entries = entries
-            .into_iter()
-            .map(|entry| (self.token_of(&entry), entry))
-            .map(|(token, entry)| (entry, token));
-        let entries = entries.collect();
+        let mut entries = Vec::with_capacity(count);
+        for entry in self.log.slice(self.delivered.next(), count, usize::MAX) {
+            let token = self.token_of(&entry);
+            entries.push((entry, token));
+        }
         self.delivered = up_to;
         self.effects.push(Effect::Apply { entries });
     }

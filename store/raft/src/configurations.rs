@@ -59,8 +59,11 @@ impl Configurations {
     /// Returns the configuration active at `index`, which must be at least the index last passed to
     /// `drop_before`.
     pub(crate) fn at(&self, index: LogIndex) -> &Membership {
-        let after = self.known.partition_point(|(known, _)| *known <= index);
-        &self.known[after.saturating_sub(1)].1
+        &self.known[self.position_at(index)].1
+    }
+
+    fn position_at(&self, index: LogIndex) -> usize {
+        self.known.partition_point(|(known, _)| *known <= index).saturating_sub(1)
     }
 
     pub(crate) fn appended<'a>(&mut self, entries: impl IntoIterator<Item = &'a Entry>) {
@@ -75,9 +78,7 @@ impl Configurations {
     pub(crate) fn truncated_from(&mut self, from: LogIndex) {
         let kept = self.known.partition_point(|(index, _)| *index < from).max(1);
         self.known.truncate(kept);
-        if self.active >= kept {
-            (self.active, self.version) = (kept - 1, self.version + 1);
-        }
+        self.activate(self.active.min(kept - 1));
     }
 
     /// Replaces the history with the configuration of a snapshot at `index`.
@@ -88,9 +89,13 @@ impl Configurations {
 
     /// Activates the newest configuration at or before `limit`.
     pub(crate) fn activate_up_to(&mut self, limit: LogIndex) {
-        let after = self.known.partition_point(|(index, _)| *index <= limit);
-        if self.active != after.saturating_sub(1) {
-            (self.active, self.version) = (after.saturating_sub(1), self.version + 1);
+        self.activate(self.position_at(limit));
+    }
+
+    fn activate(&mut self, position: usize) {
+        if self.active != position {
+            self.active = position;
+            self.version += 1;
         }
     }
 
@@ -103,8 +108,7 @@ impl Configurations {
     /// Discards the configurations that are older than the one active at `index`, which is the
     /// applied index.
     pub(crate) fn drop_before(&mut self, index: LogIndex) {
-        let after = self.known.partition_point(|(known, _)| *known <= index);
-        let dropped = after.saturating_sub(1).min(self.active);
+        let dropped = self.position_at(index).min(self.active);
         self.known.drain(..dropped);
         self.active -= dropped;
     }

@@ -31,10 +31,10 @@ const WORDS_PER_BLOCK: u128 = 16;
 impl Node {
     pub(crate) fn on_tick(&mut self, now_ms: u64) {
         self.now_ms = self.now_ms.max(now_ms);
-        if matches!(self.role_state, RoleState::Leader(_)) && self.leader.is_none() {
+        if self.is_leader() && self.leader.is_none() {
             // Reached only with the defect `heartbeat-term-race`.
-            self.become_follower(self.hard_state.term, None);
-        } else if matches!(self.role_state, RoleState::Leader(_)) {
+            self.step_down();
+        } else if self.is_leader() {
             self.check_quorum();
         } else if self.now_ms >= self.election_deadline_ms {
             self.campaign();
@@ -48,7 +48,7 @@ impl Node {
         let is_enabled =
             self.config.check_quorum && !self.config.defects.has(Defect::NoCheckQuorum);
         if is_enabled && silent_ms >= self.config.election_timeout_ms {
-            self.become_follower(self.hard_state.term, None);
+            self.step_down();
         }
     }
 
@@ -59,7 +59,7 @@ impl Node {
             // Learners, removed nodes and joining nodes do not campaign. They only forget their
             // leader.
             self.reset_election_deadline();
-            return self.become_follower(self.hard_state.term, None);
+            return self.step_down();
         }
         if !self.durability.hard_state_is_durable() {
             // With a stalled disk the node cannot vote for itself, and would only queue up more
@@ -132,9 +132,6 @@ impl Node {
         for to in self.other_voters() {
             self.send(to, MessageBody::Vote { last_index, last_term, is_transfer });
         }
-        if self.durability.hard_state_is_durable() {
-            self.on_vote_granted(self.config.id);
-        }
     }
 
     fn become_leader(&mut self) {
@@ -164,6 +161,11 @@ impl Node {
             self.refuse_reads();
             self.reset_election_deadline();
         }
+    }
+
+    /// Becomes a follower that knows no leader, in the current term.
+    pub(crate) fn step_down(&mut self) {
+        self.become_follower(self.hard_state.term, None);
     }
 
     fn set_hard_state(&mut self, hard_state: HardState) {
@@ -235,8 +237,7 @@ impl Node {
     pub(crate) fn has_live_leader(&self) -> bool {
         let is_recent =
             |contact_ms: u64| self.now_ms - contact_ms < self.config.election_timeout_ms;
-        let is_leader = matches!(self.role_state, RoleState::Leader(_));
-        is_leader || self.leader_contact_ms.is_some_and(is_recent)
+        self.is_leader() || self.leader_contact_ms.is_some_and(is_recent)
     }
 
     /// Returns whether this node should ignore a vote request because there is a live leader
@@ -251,8 +252,7 @@ impl Node {
     }
 
     pub(crate) fn adopt_term(&mut self, term: Term) {
-        let is_leader = matches!(self.role_state, RoleState::Leader(_));
-        if is_leader && self.config.defects.has(Defect::HeartbeatTermRace) {
+        if self.is_leader() && self.config.defects.has(Defect::HeartbeatTermRace) {
             // Defect: keeps appending until the next tick, in a term that it has not won.
             self.set_hard_state(HardState { term, voted_for: None });
             self.leader = None;
@@ -289,12 +289,10 @@ impl Node {
     }
 
     pub(crate) fn on_removed(&mut self) {
-        if matches!(self.role_state, RoleState::Leader(_))
-            || mem::replace(&mut self.was_removed, true)
-        {
+        if self.is_leader() || mem::replace(&mut self.was_removed, true) {
             return;
         }
-        self.become_follower(self.hard_state.term, None);
+        self.step_down();
         self.effects.push(Effect::RemovedFromCluster);
     }
 
@@ -309,7 +307,7 @@ impl Node {
         let may_vote = is_later && !self.membership().is_empty() && !self.has_live_leader();
         let granted = may_vote && self.is_up_to_date(last_index, last_term);
         if granted && self.is_outranked_by(from, last_index, last_term) {
-            self.become_follower(self.hard_state.term, None);
+            self.step_down();
             self.retry_soon();
         }
         // A grant echoes the requested term. A rejection carries this node's term, so that a stale
@@ -359,7 +357,7 @@ impl Node {
                 self.set_hard_state(HardState { voted_for: Some(from), ..self.hard_state });
             }
             if matches!(self.role_state, RoleState::PreCandidate { .. }) {
-                self.become_follower(self.hard_state.term, None);
+                self.step_down();
             }
             self.reset_election_deadline();
         }

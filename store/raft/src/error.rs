@@ -86,20 +86,20 @@ fn check_membership(index: LogIndex, membership: &Membership) -> Result<(), Star
 
 /// Validates the recovered state in O(entries).
 pub(crate) fn check_recovered(recovered: &Recovered) -> Result<(), StartError> {
-    let position = |snapshot: &Snapshot| (snapshot.index(), snapshot.term());
-    let (mut last, mut before) =
-        recovered.snapshot.as_ref().map_or_else(Default::default, position);
-    // The log may overlap the snapshot.
-    if let Some(first) =
-        recovered.entries.first().filter(|first| (LogIndex(1)..=last).contains(&first.index))
-    {
-        (last, before) = (LogIndex(first.index.0 - 1), Term(0));
-    }
+    let mut last = LogIndex(0);
+    let mut before = Term(0);
     if let Some(snapshot) = &recovered.snapshot {
         check_membership(snapshot.index(), &snapshot.point.membership)?;
         if snapshot.point.membership.is_empty() {
             return Err(StartError::NoConfiguration(snapshot.index()));
         }
+        (last, before) = (snapshot.index(), snapshot.term());
+    }
+    // The log may overlap the snapshot.
+    if let Some(first) =
+        recovered.entries.first().filter(|first| (LogIndex(1)..=last).contains(&first.index))
+    {
+        (last, before) = (LogIndex(first.index.0 - 1), Term(0));
     }
     for entry in &recovered.entries {
         if entry.index != last.next() {

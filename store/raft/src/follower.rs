@@ -37,8 +37,7 @@ impl Node {
         leader_commit: LogIndex,
         round: u64,
     ) -> Result<(), Halted> {
-        self.recognise_leader(from)?;
-        self.note_round(round);
+        self.recognise_leader(from, round)?;
         let (previous, entries) = self.without_compacted(previous, entries);
         let skips_check =
             entries.is_empty() && self.config.defects.has(Defect::HeartbeatSkipsPrevCheck);
@@ -65,7 +64,7 @@ impl Node {
         Ok(())
     }
 
-    pub(crate) fn recognise_leader(&mut self, from: NodeId) -> Result<(), Halted> {
+    pub(crate) fn recognise_leader(&mut self, from: NodeId, round: u64) -> Result<(), Halted> {
         if let Some(known) = self.leader
             && known != from
         {
@@ -81,11 +80,8 @@ impl Node {
         self.reset_election_backoff();
         self.was_removed = false; // A removed node will be told again when it campaigns.
         self.reset_election_deadline();
-        Ok(())
-    }
-
-    pub(crate) fn note_round(&mut self, round: u64) {
         self.acceptance.round = self.acceptance.round.max(round);
+        Ok(())
     }
 
     /// Strips already compacted entries from an append. They are committed, so they are known to

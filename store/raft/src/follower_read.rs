@@ -15,7 +15,7 @@ use crate::defects::Defect;
 use crate::fingerprint::Clock;
 use crate::node::{Node, RoleState};
 use crate::queue::pop_front_if;
-use crate::types::{Effect, LogIndex, MessageBody, NodeId, RefusalReason, Term, Token};
+use crate::types::{LogIndex, MessageBody, NodeId, RefusalReason, Term, Token};
 
 #[derive(Clone, Debug, Hash)]
 struct ForwardedRead {
@@ -102,7 +102,7 @@ impl Node {
         };
         while let Some(read) = pop_front_if(&mut self.follower_reads.waiting, is_ready) {
             let index = read.index.expect("a ready read has an index");
-            self.effects.push(Effect::ReadReady { token: read.token, index, valid_until_ms: None });
+            self.read_ready(read.token, index, None);
         }
     }
 
@@ -116,9 +116,8 @@ impl Node {
         }
         self.follower_reads.leader = None;
         self.follower_reads.sent_ms = None;
-        for read in self.follower_reads.waiting.drain(..) {
-            self.effects
-                .push(Effect::Refused { token: read.token, reason: RefusalReason::LeadershipLost });
+        while let Some(read) = self.follower_reads.waiting.pop_front() {
+            self.refuse(read.token, RefusalReason::LeadershipLost);
         }
     }
 }

@@ -40,16 +40,6 @@ pub(crate) struct Chunk {
     pub(crate) data: Bytes,
 }
 
-impl Chunk {
-    /// Returns whether the chunk is consistent with its snapshot's metadata.
-    pub(crate) fn is_well_formed(snapshot: &Snapshot, offset: u64, data: &Bytes) -> bool {
-        let end = offset.checked_add(data.len() as u64);
-        snapshot.index().0 > 0
-            && end.is_some_and(|end| end <= snapshot.length_bytes)
-            && snapshot.length_bytes > 0
-    }
-}
-
 impl Node {
     /// Handles a chunk or progress probe from the current leader.
     pub(crate) fn on_install_snapshot(
@@ -58,8 +48,7 @@ impl Node {
         chunk: Chunk,
         round: u64,
     ) -> Result<(), Halted> {
-        self.recognise_leader(from)?;
-        self.note_round(round);
+        self.recognise_leader(from, round)?;
         let Chunk { snapshot, offset, data } = chunk;
         let index = snapshot.index();
         if index <= self.commit {

@@ -116,7 +116,7 @@ impl Log {
         let mut bytes = 0;
         let fits = |entry: &&Entry| {
             let first = bytes == 0;
-            bytes += payload_bytes(entry).max(1);
+            bytes += entry.payload.size_bytes().max(1);
             first || bytes <= max_bytes
         };
         self.entries
@@ -134,7 +134,7 @@ impl Log {
         let Some(total) = count.checked_sub(1).map(|last| self.ends[last]) else {
             return self.base_index;
         };
-        let first = self.entries.front().map_or(0, |entry| payload_bytes(entry) as u64);
+        let first = self.entries.front().map_or(0, |entry| entry.payload.size_bytes() as u64);
         if total - (self.ends[0] - first) <= max_bytes {
             return self.base_index;
         }
@@ -175,7 +175,7 @@ impl Log {
 
     fn push(&mut self, entry: Entry) {
         let before = self.ends.back().copied().unwrap_or_default();
-        self.ends.push_back(before + payload_bytes(&entry) as u64);
+        self.ends.push_back(before + entry.payload.size_bytes() as u64);
         self.entries.push_back(entry);
     }
 
@@ -198,15 +198,6 @@ impl Log {
             batch.entries = self.slice(self.issued.next(), usize::MAX, usize::MAX);
             self.issued = self.last_index();
         }
-    }
-}
-
-fn payload_bytes(entry: &Entry) -> usize {
-    match &entry.payload {
-        Payload::Noop => 0,
-        Payload::Command(command) => command.len(),
-        // An estimate for each member's id and address.
-        Payload::Membership(membership) => 64 * membership.members().len(),
     }
 }
 

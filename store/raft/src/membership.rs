@@ -198,21 +198,21 @@ impl Membership {
         change: &Change,
         reuses_ids: bool,
     ) -> Result<Membership, ChangeRefusal> {
+        let mut next = self.clone();
         match change {
-            Change::AddLearner { id, address } => self.with_learner(*id, address, reuses_ids),
-            Change::Promote { id } => {
-                let mut next = self.clone();
-                next.promote(*id)?;
-                Ok(next.without_stale_addresses())
+            Change::AddLearner { id, address } => {
+                return self.with_learner(*id, address, reuses_ids);
             }
-            Change::Remove { id } => {
-                let mut next = self.clone();
-                next.remove(*id)?;
-                next.has_voters()?;
-                Ok(next.without_stale_addresses())
+            Change::Promote { id } => next.promote(*id)?,
+            Change::Remove { id } => next.remove(*id)?,
+            Change::Joint { promote, remove, demote } => {
+                next.enter_joint(promote, remove, demote)?
             }
-            Change::Joint { promote, remove, demote } => self.joint(promote, remove, demote),
         }
+        if next.is_empty() {
+            return Err(ChangeRefusal::NoVoterLeft);
+        }
+        Ok(next.without_stale_addresses())
     }
 
     fn with_learner(
@@ -238,12 +238,12 @@ impl Membership {
         Ok(next)
     }
 
-    fn joint(
-        &self,
+    fn enter_joint(
+        &mut self,
         promote: &[NodeId],
         remove: &[NodeId],
         demote: &[NodeId],
-    ) -> Result<Membership, ChangeRefusal> {
+    ) -> Result<(), ChangeRefusal> {
         let mut named = [promote, remove, demote].concat();
         let count = named.len();
         named.sort_unstable();
@@ -251,18 +251,16 @@ impl Membership {
         if named.is_empty() || named.len() < count {
             return Err(ChangeRefusal::Ambiguous);
         }
-        let mut next = self.clone();
-        promote.iter().try_for_each(|id| next.promote(*id))?;
-        remove.iter().try_for_each(|id| next.remove(*id))?;
+        self.outgoing.clone_from(&self.voters);
+        promote.iter().try_for_each(|id| self.promote(*id))?;
+        remove.iter().try_for_each(|id| self.remove(*id))?;
         for id in demote {
-            if !take(&mut next.voters, *id) {
+            if !take(&mut self.voters, *id) {
                 return Err(ChangeRefusal::NotAVoter(*id));
             }
-            insert(&mut next.learners_next, *id);
+            insert(&mut self.learners_next, *id);
         }
-        next.has_voters()?;
-        next.outgoing.clone_from(&self.voters);
-        Ok(next.without_stale_addresses())
+        Ok(())
     }
 
     /// Returns the configuration that follows this joint one.
@@ -286,10 +284,6 @@ impl Membership {
     fn remove(&mut self, id: NodeId) -> Result<(), ChangeRefusal> {
         let was_member = take(&mut self.learners, id) || take(&mut self.voters, id);
         if was_member { Ok(()) } else { Err(ChangeRefusal::NotAMember(id)) }
-    }
-
-    fn has_voters(&self) -> Result<(), ChangeRefusal> {
-        if self.voters.is_empty() { Err(ChangeRefusal::NoVoterLeft) } else { Ok(()) }
     }
 
     /// Drops the addresses of non-members.

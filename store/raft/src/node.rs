@@ -210,6 +210,11 @@ impl Node {
         self.hard_state
     }
 
+    /// Returns whether this node considers itself the leader.
+    pub fn is_leader(&self) -> bool {
+        matches!(self.role_state, RoleState::Leader(_))
+    }
+
     fn role(&self) -> Role {
         match self.role_state {
             RoleState::Follower => Role::Follower,

@@ -126,12 +126,7 @@ impl Progress {
     /// snapshot and catches up. Without this, a busy leader would compact past each snapshot during
     /// its transfer, and the follower would never catch up.
     pub(crate) fn held_from(&self) -> Option<LogIndex> {
-        match &self.state {
-            State::Installing(transfer) => Some(transfer.snapshot.index()),
-            State::Probing { .. } | State::Streaming { .. } => {
-                self.is_catching_up.then_some(self.matched)
-            }
-        }
+        self.transfer_index().or(self.is_catching_up.then_some(self.matched))
     }
 
     /// Starts sending `snapshot` if the follower's next entry is compacted.

@@ -72,30 +72,30 @@ impl ReadQueue {
             self.begun = round;
         }
     }
-
-    pub(crate) fn confirm(&mut self, round: u64) {
-        self.confirmed = self.confirmed.max(round);
-    }
 }
 
 impl Node {
     pub(crate) fn on_read(&mut self, token: Token, mode: ReadMode) {
-        let is_leader = matches!(self.role_state, RoleState::Leader(_));
         let defects = self.config.defects;
-        let skips_confirmation = defects.has(Defect::LocalLeaderRead) && is_leader;
+        let skips_confirmation = defects.has(Defect::LocalLeaderRead) && self.is_leader();
         if defects.has(Defect::FollowerRead) || skips_confirmation {
             return self.read_ready(token, self.applied, None);
         }
         match mode {
             ReadMode::Local => self.read_ready(token, self.applied, None),
             ReadMode::Log => self.on_propose(token, Payload::Noop),
-            ReadMode::Follower if !is_leader => self.on_follower_read(token),
+            ReadMode::Follower if !self.is_leader() => self.on_follower_read(token),
             ReadMode::Lease => self.on_lease_read(token),
             ReadMode::ReadIndex | ReadMode::Follower => self.confirm_then_read(token),
         }
     }
 
-    fn read_ready(&mut self, token: Token, index: LogIndex, valid_until_ms: Option<u64>) {
+    pub(crate) fn read_ready(
+        &mut self,
+        token: Token,
+        index: LogIndex,
+        valid_until_ms: Option<u64>,
+    ) {
         self.effects.push(Effect::ReadReady { token, index, valid_until_ms });
     }
 
@@ -104,14 +104,9 @@ impl Node {
     fn on_lease_read(&mut self, token: Token) {
         let index = self.index_to_wait_for();
         match self.lease_until_ms() {
-            Some(_)
-                if self.config.defects.has(Defect::LeaseReadAfterPause)
-                    && index <= self.applied =>
-            {
-                self.read_ready(token, index, None);
-            }
             Some(until_ms) if index <= self.applied => {
-                self.read_ready(token, index, Some(until_ms))
+                let checks_again = !self.config.defects.has(Defect::LeaseReadAfterPause);
+                self.read_ready(token, index, checks_again.then_some(until_ms));
             }
             _ => self.confirm_then_read(token),
         }
@@ -172,7 +167,7 @@ impl Node {
             |id| leadership.progress_of(id).map_or(0, |progress| progress.answered_round);
         let round =
             self.quorum().reached(|id| if id == self.config.id { own } else { answered(id) });
-        self.reads.confirm(round);
+        self.reads.confirmed = self.reads.confirmed.max(round);
         if let RoleState::Leader(leadership) = &mut self.role_state {
             leadership.lease.confirmed(round);
         }

@@ -168,9 +168,11 @@ impl Node {
             }
             MessageBody::AppendReply { outcome: Ok(matched), .. } => *matched < INDEX_LIMIT,
             MessageBody::InstallSnapshot { snapshot, offset, data, .. } => {
-                let is_in_range = snapshot.index() < INDEX_LIMIT && snapshot.term() <= message.term;
-                is_in_range
-                    && Chunk::is_well_formed(snapshot, *offset, data)
+                let end = offset.checked_add(data.len() as u64);
+                (LogIndex(1)..INDEX_LIMIT).contains(&snapshot.index())
+                    && snapshot.term() <= message.term
+                    && snapshot.length_bytes > 0
+                    && end.is_some_and(|end| end <= snapshot.length_bytes)
                     && is_valid_configuration(&snapshot.point.membership)
             }
             MessageBody::ReadIndexReply { index, .. } => *index < INDEX_LIMIT,

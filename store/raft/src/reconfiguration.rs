@@ -14,7 +14,7 @@
 
 use crate::defects::Defect;
 use crate::membership::{Change, ChangeRefusal, Membership};
-use crate::node::{Node, PendingProposal, RoleState};
+use crate::node::{Node, RoleState};
 use crate::replication::Leadership;
 use crate::types::{LogIndex, NodeId, Payload, RefusalReason, Token};
 
@@ -28,10 +28,7 @@ impl Node {
         let index = self.append_membership(next);
         match &mut self.role_state {
             RoleState::Leader(leadership) if is_joint => leadership.joint_token = Some(token),
-            _ => {
-                let term = self.hard_state.term;
-                self.pending.push_back(PendingProposal { index, term, token });
-            }
+            _ => self.await_commit(index, token),
         }
     }
 
@@ -50,21 +47,20 @@ impl Node {
         let in_progress =
             self.membership().is_joint() || self.configurations.newest_index() > self.commit;
         if in_progress && !defects.has(Defect::MembershipTwoAtOnce) {
-            return Err(RefusalReason::ChangeRefused(ChangeRefusal::InProgress));
+            return Err(ChangeRefusal::InProgress.into());
         }
         if self.commit < leadership.first_index && !defects.has(Defect::MembershipNoNoop) {
-            return Err(RefusalReason::ChangeRefused(ChangeRefusal::TermNotEstablished));
+            return Err(ChangeRefusal::TermNotEstablished.into());
         }
         let next =
-            self.membership().changed(change, defects.has(Defect::ReaddedNodeSameIdEmptyDisk));
-        let next = next.map_err(RefusalReason::ChangeRefused)?;
+            self.membership().changed(change, defects.has(Defect::ReaddedNodeSameIdEmptyDisk))?;
         for id in &next.voters {
             if !self.membership().is_voter(*id) {
-                self.has_caught_up(leadership, *id).map_err(RefusalReason::ChangeRefused)?;
+                self.has_caught_up(leadership, *id)?;
             }
         }
         if !self.has_majority(&next, |id| self.is_live(leadership, id, leadership.first_index)) {
-            return Err(RefusalReason::ChangeRefused(ChangeRefusal::NoLiveMajority));
+            return Err(ChangeRefusal::NoLiveMajority.into());
         }
         Ok(next)
     }
@@ -129,10 +125,9 @@ impl Node {
         } else {
             LogIndex(u64::MAX)
         });
-        if self.configurations.version() == before {
-            return;
+        if self.configurations.version() != before {
+            self.update_followers();
         }
-        self.update_followers();
     }
 
     pub(crate) fn update_followers(&mut self) {
@@ -172,10 +167,9 @@ impl Node {
             return;
         }
         let index = self.append_membership(self.membership().after_joint());
-        let term = self.hard_state.term;
         let RoleState::Leader(leadership) = &mut self.role_state else { return };
         if let Some(token) = leadership.joint_token.take() {
-            self.pending.push_back(PendingProposal { index, term, token });
+            self.await_commit(index, token);
         }
     }
 

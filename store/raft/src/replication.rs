@@ -74,9 +74,7 @@ impl Leadership {
         let timeout_ms = election_timeout_ms.saturating_mul(REMOVAL_NOTICE_ELECTION_TIMEOUTS);
         let until_ms = now_ms.saturating_add(timeout_ms);
         for id in members {
-            if let Err(position) =
-                self.followers.binary_search_by_key(id, |(follower, _)| *follower)
-            {
+            if let Err(position) = self.position_of(*id) {
                 self.followers.insert(position, (*id, Progress::probing(next, now_ms)));
             }
         }
@@ -112,8 +110,12 @@ impl Leadership {
         }
     }
 
+    fn position_of(&self, id: NodeId) -> Result<usize, usize> {
+        self.followers.binary_search_by_key(&id, |(follower, _)| *follower)
+    }
+
     pub(crate) fn progress_of(&self, id: NodeId) -> Option<&Progress> {
-        let position = self.followers.binary_search_by_key(&id, |(follower, _)| *follower).ok()?;
+        let position = self.position_of(id).ok()?;
         Some(&self.followers[position].1)
     }
 
@@ -152,7 +154,7 @@ impl Leadership {
     }
 
     pub(crate) fn progress_of_mut(&mut self, id: NodeId) -> Option<&mut Progress> {
-        let position = self.followers.binary_search_by_key(&id, |(follower, _)| *follower).ok()?;
+        let position = self.position_of(id).ok()?;
         Some(&mut self.followers[position].1)
     }
 }
@@ -160,21 +162,22 @@ impl Leadership {
 impl Node {
     /// Appends `payload`, or refuses the proposal.
     pub(crate) fn on_propose(&mut self, token: Token, payload: Payload) {
-        let refusal = if !matches!(self.role_state, RoleState::Leader(_)) {
-            Some(RefusalReason::NotLeader { leader: self.leader })
-        } else if let Some(to) = self.transfer_target() {
-            Some(RefusalReason::Transferring { to })
-        } else if self.is_overloaded() {
-            Some(RefusalReason::Overloaded)
-        } else {
-            None
-        };
-        if let Some(reason) = refusal {
-            return self.refuse(token, reason);
+        if !self.is_leader() {
+            return self.refuse(token, RefusalReason::NotLeader { leader: self.leader });
         }
-        let term = self.hard_state.term;
-        let index = self.log.append(term, payload);
-        self.pending.push_back(PendingProposal { index, term, token });
+        if let Some(to) = self.transfer_target() {
+            return self.refuse(token, RefusalReason::Transferring { to });
+        }
+        if self.is_overloaded() {
+            return self.refuse(token, RefusalReason::Overloaded);
+        }
+        let index = self.log.append(self.hard_state.term, payload);
+        self.await_commit(index, token);
+    }
+
+    /// Notes that the request `token` ends with the entry just appended at `index`.
+    pub(crate) fn await_commit(&mut self, index: LogIndex, token: Token) {
+        self.pending.push_back(PendingProposal { index, term: self.hard_state.term, token });
     }
 
     /// Returns whether too many requests wait for a quorum or for the local disk.
@@ -216,8 +219,7 @@ impl Node {
 
     /// Sends the follower at `position` as many entries as its window allows, an empty append if a
     /// heartbeat or probe is due, or a snapshot if its next entry is compacted.
-    fn send_appends(&mut self, position: usize, is_due: bool) {
-        let mut is_due = is_due;
+    fn send_appends(&mut self, position: usize, mut is_due: bool) {
         loop {
             let RoleState::Leader(leadership) = &mut self.role_state else { return };
             let (to, progress) = &mut leadership.followers[position];
@@ -238,9 +240,11 @@ impl Node {
             let Some(prev_term) = self.log.term_at(prev_index) else { return };
             let mut entries = Vec::new();
             if with_entries {
-                let max_entries = self.config.max_batch_entries;
-                let max_bytes = self.config.max_batch_bytes;
-                entries = self.log.slice(progress.next, max_entries, max_bytes);
+                entries = self.log.slice(
+                    progress.next,
+                    self.config.max_batch_entries,
+                    self.config.max_batch_bytes,
+                );
                 progress.sent_up_to(LogIndex(prev_index.0 + entries.len() as u64));
             }
             if self.config.defects.has(Defect::PartialPartitionStuckLeader) {

@@ -59,9 +59,8 @@ impl Node {
             return None;
         }
         let term = self.log.term_at(index)?;
-        let membership =
-            Some(self.membership_at(index)).filter(|membership| !membership.is_empty())?;
-        Some(SnapshotPoint { index, term, membership: membership.clone() })
+        let membership = self.membership_at(index).clone();
+        (!membership.is_empty()).then_some(SnapshotPoint { index, term, membership })
     }
 
     pub(crate) fn snapshot_index(&self) -> LogIndex {
@@ -118,7 +117,7 @@ impl Node {
             self.log.term_at(index) == Some(term)
         };
         if !agrees {
-            if matches!(self.role_state, RoleState::Leader(_)) {
+            if self.is_leader() {
                 self.invariant_violated(format!(
                     "the leader's log is missing entry {index}, which a snapshot contains"
                 ))?;

@@ -60,16 +60,15 @@ impl Node {
     }
 
     fn choose_transfer_target(&self, target: Option<NodeId>) -> Result<NodeId, RefusalReason> {
-        if !matches!(self.role_state, RoleState::Leader(_)) {
+        if !self.is_leader() {
             return Err(RefusalReason::NotLeader { leader: self.leader });
         }
         if let Some(transfer) = &self.transfer {
             return Err(RefusalReason::Transferring { to: transfer.target });
         }
-        let target = target.or_else(|| self.best_successor());
-        let target = target.ok_or(RefusalReason::ChangeRefused(ChangeRefusal::NoVoterLeft))?;
+        let target = target.or_else(|| self.best_successor()).ok_or(ChangeRefusal::NoVoterLeft)?;
         if self.membership().voters.binary_search(&target).is_err() {
-            return Err(RefusalReason::ChangeRefused(ChangeRefusal::NotAVoter(target)));
+            return Err(ChangeRefusal::NotAVoter(target).into());
         }
         Ok(target)
     }
@@ -142,7 +141,6 @@ impl Node {
         let may_campaign =
             self.membership().is_voter(self.config.id) && self.durability.hard_state_is_durable();
         if self.leader == Some(from) && may_campaign {
-            self.reset_election_deadline();
             self.become_candidate(true);
         }
     }
@@ -153,6 +151,6 @@ impl Node {
         if let Some(successor) = self.best_successor() {
             self.send(successor, MessageBody::TimeoutNow);
         }
-        self.become_follower(self.hard_state.term, None);
+        self.step_down();
     }
 }

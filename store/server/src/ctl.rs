@@ -7,7 +7,6 @@
 //! have taken effect: see [`crate::exit`].
 
 use std::io::Write;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,7 +22,7 @@ use crate::client::{
     StoreClient, Success, Written,
 };
 use crate::exit::Exit;
-use crate::machine::{Found, Operation, Query, Record, Revision};
+use crate::machine::{Found, Operation, Query, Revision};
 use crate::percolator::{self, KeyRange, Timestamp};
 use crate::security::{Security, SecurityError, SecurityFiles};
 use crate::server::failpoints::{FailpointCommand, PointStatus};
@@ -223,7 +222,7 @@ pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
             let reading =
                 client.read(Query::Get { key: key.into(), revision: None }, timeout).await?;
             let value = match &reading.found {
-                Found::Value(record) => value(record.as_ref()),
+                Found::Value(Some(record)) => json!(String::from_utf8_lossy(&record.value)),
                 _ => Value::Null,
             };
             json!({ "value": value, "revision": reading.revision, "compacted": reading.compacted })
@@ -308,11 +307,6 @@ async fn transact(
     Ok(json!({ "snapshot": snapshot, "values": values }))
 }
 
-/// Returns the record's value as JSON, or null for a missing key.
-fn value(record: Option<&Arc<Record>>) -> Value {
-    json!(record.map(|record| String::from_utf8_lossy(&record.value)))
-}
-
 fn written(written: &Written) -> Value {
     json!({ "revision": written.revision, "index": written.index })
 }
@@ -326,11 +320,11 @@ fn changed(success: Success) -> Value {
 }
 
 fn members(status: &NodeStatus) -> Value {
-    let Membership { addresses, last_id, .. } = &status.membership;
+    let Membership { voters, outgoing, addresses, last_id, .. } = &status.membership;
     let member = |id: NodeId| {
-        let role = if status.membership.voters.contains(&id) {
+        let role = if voters.contains(&id) {
             "voter"
-        } else if status.membership.outgoing.contains(&id) {
+        } else if outgoing.contains(&id) {
             "outgoing-voter"
         } else {
             "learner"

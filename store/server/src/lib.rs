@@ -37,3 +37,16 @@ pub mod security;
 pub mod server;
 pub mod snapshots;
 pub mod wal;
+
+use std::hash::{BuildHasher, Hasher, RandomState};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Locks a mutex even if it is poisoned. The thread that has panicked ends the node.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns a number that is derived from the operating system's randomness.
+fn random() -> u64 {
+    RandomState::new().build_hasher().finish()
+}

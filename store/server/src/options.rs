@@ -1,7 +1,6 @@
 //! The command line of `labrys-store`.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
@@ -14,6 +13,7 @@ use crate::client::transport::Remote;
 use crate::ctl::CtlArguments;
 use crate::gateway::GatewayOptions;
 use crate::percolator::coordinator::Settings;
+use crate::random;
 use crate::security::{Security, SecurityError, SecurityFiles};
 use crate::server::ServerOptions;
 use crate::server::clock::Clock;
@@ -262,7 +262,7 @@ pub fn resolve(flags: Flags, allows: impl Fn(&str) -> bool) -> Result<ServerOpti
     server.raft.check_quorum = flags.check_quorum;
     server.raft.max_clock_drift_percent = flags.max_clock_drift_percent;
     server.raft.kept_entries = flags.kept_entries;
-    server.raft.seed = flags.seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
+    server.raft.seed = flags.seed.unwrap_or_else(random);
     server.raft.defects = flags.defect.into_iter().collect();
     server.machine.sessions.ttl_ms = flags.session_ttl_ms;
     server.max_data_bytes = flags.max_data_bytes;

@@ -60,6 +60,18 @@ fn run_service(service: impl Future<Output = Exit>) -> Exit {
     }
 }
 
+/// Listens for SIGTERM and SIGINT from now on. The future ends with the first of them.
+fn next_signal() -> std::io::Result<impl Future<Output = ()>> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
+}
+
 fn restore(backup: &Path, flags: Flags) -> Exit {
     match resolve(flags, allows).map(|options| create_from_backup(backup, &options)) {
         Ok(Ok(())) => Exit::Success,
@@ -83,8 +95,7 @@ async fn serve_gateway(address: &str, options: GatewayOptions) -> Exit {
         Ok(gateway) => gateway,
         Err(error) => return print_error(Exit::Usage, &error),
     };
-    let signals = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
-    let (Ok(mut terminate), Ok(mut interrupt)) = signals else {
+    let Ok(signalled) = next_signal() else {
         return fatal(0, Exit::System, "cannot listen for signals");
     };
     let listener = match tokio::net::TcpListener::bind(address).await {
@@ -96,8 +107,7 @@ async fn serve_gateway(address: &str, options: GatewayOptions) -> Exit {
     info!(target: TARGET, event = "listening", node = 0, address, "serving as a gateway");
     tokio::select! {
         Err(error) = gateway.serve(listener) => fatal(0, Exit::Other, &error),
-        _ = terminate.recv() => Exit::Success,
-        _ = interrupt.recv() => Exit::Success,
+        () = signalled => Exit::Success,
     }
 }
 
@@ -155,8 +165,7 @@ async fn serve(options: &ServerOptions) -> Exit {
         defects = defects.join(","),
         "starting"
     );
-    let signals = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
-    let (Ok(mut terminate), Ok(mut interrupt)) = signals else {
+    let Ok(signalled) = next_signal() else {
         return fatal(node, Exit::System, "cannot listen for signals");
     };
     let listener = match std::net::TcpListener::bind(&options.listen) {
@@ -175,8 +184,7 @@ async fn serve(options: &ServerOptions) -> Exit {
     };
     let failure = tokio::select! {
         failure = server.failed() => failure,
-        _ = terminate.recv() => return stop(node, server).await,
-        _ = interrupt.recv() => return stop(node, server).await,
+        () = signalled => return stop(node, server).await,
     };
     let exit = failed(node, &failure);
     // Exit immediately, so that nothing more is acknowledged.

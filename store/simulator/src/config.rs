@@ -70,10 +70,7 @@ impl From<TestOptions> for Options {
 impl Options {
     /// Parses a campaign file. `path` is used in error messages.
     pub fn parse(text: &str, path: &Path) -> Result<Options, ConfigError> {
-        toml::from_str(text).map_err(|source| ConfigError::Malformed {
-            path: path.to_owned(),
-            source: Box::new(source),
-        })
+        labrys_config::files::parse_toml(text, path)
     }
 
     /// Applies the defaults, which are random with `swarm`. `fresh_seed` is used if no seed was

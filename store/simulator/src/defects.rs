@@ -42,7 +42,9 @@ struct Contents {
     exposed_by: String,
     source: Option<String>,
     not_simulated: Option<String>,
-    hidden_from_clients: Option<String>,
+    /// For readers of the file: why no client history can reveal the defect.
+    #[serde(rename = "hidden-from-clients")]
+    _hidden_from_clients: Option<String>,
     /// The properties and checkers whose violation counts as a detection in the simulator. Empty
     /// means all.
     #[serde(default)]
@@ -67,8 +69,7 @@ impl DefectFile {
             .and_then(|file| file.contents_utf8())
             .expect("each defect is generated from its file");
         let path = Path::new("store/defects").join(name);
-        let contents = toml::from_str(text)
-            .map_err(|source| ConfigError::Malformed { path, source: Box::new(source) })?;
+        let contents = labrys_config::files::parse_toml(text, &path)?;
         Ok(DefectFile { defect, contents })
     }
 
@@ -98,11 +99,6 @@ impl DefectFile {
         self.contents.source.as_deref()
     }
 
-    /// Returns the system that has the defect, unless that is the default one.
-    pub fn system(&self) -> Option<String> {
-        self.contents.real.as_ref()?.system.clone()
-    }
-
     /// Returns whether there is a campaign on real nodes.
     pub fn has_real(&self) -> bool {
         self.contents.real.is_some()
@@ -111,11 +107,6 @@ impl DefectFile {
     /// Returns why the simulator cannot express the defect, or `None` if it can.
     pub fn not_simulated(&self) -> Option<&str> {
         self.contents.not_simulated.as_deref()
-    }
-
-    /// Returns why no client history can reveal the defect, or `None` if a history can.
-    pub fn hidden_from_clients(&self) -> Option<&str> {
-        self.contents.hidden_from_clients.as_deref()
     }
 
     /// Returns the campaign on real nodes with the defect enabled, if there is one.

@@ -11,6 +11,7 @@ use labrys_history::{Event, EventKind, History, Process};
 use labrys_reports::lamport::{Arrow, Diagram, Mark, Span, Window, svg};
 use labrys_run::recorded::result::first_violation;
 
+use crate::run::traced;
 use crate::scenario::{Interval, Scenario, ScenarioRun};
 use crate::trace::Trace;
 use crate::{Config, Simulated};
@@ -29,14 +30,14 @@ const MESSAGES_LOGGED: usize = 200;
 /// Simulates a failing run again with tracing, and draws the messages leading up to its first
 /// violation into `file`.
 pub fn draw_violation(config: &Config, file: &Path) -> anyhow::Result<()> {
-    let simulated = crate::run::traced(config)?;
+    let simulated = traced(config)?;
     write_file(file, before_violation(&config.test, &simulated))
 }
 
 /// Like [`draw_violation`], but writes the diagram into a run directory. Also writes each node's
 /// part of the trace as its log.
 pub fn trace_violation(config: &Config, directory: &RunDirectory) -> anyhow::Result<()> {
-    let simulated = crate::run::traced(config)?;
+    let simulated = traced(config)?;
     let to_ns = violation(&simulated).0 + AFTERMATH_NS;
     for (node, name) in config.test.node_names().iter().enumerate() {
         write_file(
@@ -51,11 +52,10 @@ pub fn trace_violation(config: &Config, directory: &RunDirectory) -> anyhow::Res
 /// history's clock, except heartbeats. Times are printed as if the history had begun at the Unix
 /// epoch.
 fn log(trace: &Trace, node: usize, to_ns: u64) -> String {
-    let to_history_time = |time_ns: u64| time_ns.saturating_sub(trace.history_begins_ns);
     let sent = trace.messages.iter().zip(trace.routine());
     let sent: Vec<_> = sent
         .filter(|(message, is_routine)| {
-            !is_routine && message.from == node && to_history_time(message.sent_ns) <= to_ns
+            !is_routine && message.from == node && trace.history_ns(message.sent_ns) <= to_ns
         })
         .collect();
     let sent = sent[sent.len().saturating_sub(MESSAGES_LOGGED)..].iter().map(|(message, _)| {
@@ -65,28 +65,30 @@ fn log(trace: &Trace, node: usize, to_ns: u64) -> String {
     let marks = trace
         .marks
         .iter()
-        .filter(|mark| mark.node == node)
+        .filter(|mark| mark.line == node)
         .map(|mark| (mark.at_ns, mark.label.clone()));
     let mut lines: Vec<(u64, String)> = marks.chain(sent).collect();
     lines.sort_by_key(|(time_ns, _)| *time_ns);
     let time = |time_ns| {
-        humantime::format_rfc3339_nanos(UNIX_EPOCH + Duration::from_nanos(to_history_time(time_ns)))
+        humantime::format_rfc3339_nanos(
+            UNIX_EPOCH + Duration::from_nanos(trace.history_ns(time_ns)),
+        )
     };
     lines.into_iter().map(|(time_ns, text)| format!("{} {text}\n", time(time_ns))).collect()
 }
 
 /// Returns the time of the first violation on the history's clock, and the violated property.
 fn violation(simulated: &Simulated) -> (u64, String) {
-    let to_history_time = |time_ns: u64| time_ns.saturating_sub(simulated.trace.history_begins_ns);
+    let trace = &simulated.trace;
     let by_oracle = simulated
         .violations
         .iter()
-        .map(|found| (to_history_time(found.at_ns), found.property.to_string()));
+        .map(|found| (trace.history_ns(found.at_ns), found.property.to_string()));
     let by_checker = first_violation(&simulated.history, &simulated.verdict);
     by_oracle
         .chain(by_checker)
         .min()
-        .unwrap_or((to_history_time(simulated.simulated.as_nanos() as u64), "the end".to_owned()))
+        .unwrap_or((trace.history_ns(simulated.simulated.as_nanos() as u64), "the end".to_owned()))
 }
 
 /// Draws the messages before the first violation, with the same times and process names as the
@@ -171,11 +173,8 @@ pub fn of_run(title: &str, run: &Run<'_>) -> Diagram {
             is_routine: false,
         })
     });
-    let node_marks = trace.marks.iter().map(|mark| Mark {
-        line: clients + mark.node,
-        at_ns: mark.at_ns,
-        label: mark.label.clone(),
-    });
+    let node_marks =
+        trace.marks.iter().map(|mark| Mark { line: clients + mark.line, ..mark.clone() });
     let mut messages: Vec<Arrow> = arrows.chain(calls).collect();
     messages.sort_by_key(|arrow| arrow.sent_ns);
     Diagram {

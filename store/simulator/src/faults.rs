@@ -108,32 +108,22 @@ impl Nemesis {
         self.corrupted.retain(|(_, other), _| *other != node);
     }
 
-    pub fn breaks_disk_of(&self, node: usize) -> bool {
-        let name = format!("n{}", node + 1);
+    pub fn breaks_disk_of(&self, name: &str) -> bool {
         self.active.values().any(|fault| match &fault.resolved {
             Fault::Disk { target: nodes, fault } => {
-                nodes.contains(&name) && !matches!(fault, DiskFault::SlowSyncMs(_))
+                nodes.iter().any(|node| node == name) && !matches!(fault, DiskFault::SlowSyncMs(_))
             }
             _ => false,
         })
     }
 
-    fn power_loss(&self, id: u64) -> PowerLoss {
-        match self.active.get(&id).map(|fault| &fault.resolved) {
-            Some(Fault::PowerCut { loss, .. }) => *loss,
-            _ => PowerLoss::default(),
-        }
-    }
-
-    /// Records that a process exited by itself. `is_fault` is true if an injected disk fault caused
-    /// it.
-    pub fn note_exit(&mut self, node: usize, is_fault: bool) {
-        let name = format!("n{}", node + 1);
+    /// Records that an injected disk fault has made a process exit.
+    pub fn note_exit(&mut self, name: &str) {
         let applies_to = |fault: &Fault<Nodes>| match fault {
-            Fault::Disk { target, .. } => is_fault && target.contains(&name),
+            Fault::Disk { target, .. } => target.iter().any(|node| node == name),
             _ => false,
         };
-        self.note_all(&name, &Effect::DiskAffected { operations: 1 }, applies_to);
+        self.note_all(name, &Effect::DiskAffected { operations: 1 }, applies_to);
     }
 }
 
@@ -153,8 +143,7 @@ impl World {
     }
 
     pub(crate) fn begin_fault(&mut self, op: &Op) {
-        let draft = Draft::new(Actor::nemesis(), EventKind::Info, op.f.clone(), op.value.clone());
-        self.record(draft);
+        self.record_nemesis(op, op.value.clone());
         let Some((id, action)) = step_of(&op.value) else {
             unreachable!("the nemesis thread runs only planned steps: {}", op.value)
         };
@@ -190,12 +179,11 @@ impl World {
             };
             describe(id, action, &fault.resolved, Some(&report))
         });
-        self.record(Draft::new(
-            Actor::nemesis(),
-            EventKind::Info,
-            op.f.clone(),
-            value.unwrap_or(Value::Nil),
-        ))
+        self.record_nemesis(op, value.unwrap_or(Value::Nil))
+    }
+
+    fn record_nemesis(&mut self, op: &Op, value: Value) -> labrys_history::Event {
+        self.record(Draft::new(Actor::nemesis(), EventKind::Info, op.f.clone(), value))
     }
 
     fn apply(&mut self, id: u64) {
@@ -220,7 +208,7 @@ impl World {
         let targets: Vec<usize> =
             resolved.nodes().into_iter().filter_map(|name| self.position_of(name)).collect();
         for node in &targets {
-            self.trace.record_mark(self.now_ns, *node, &resolved.family().to_string());
+            self.mark(*node, &resolved.family().to_string());
         }
         match &resolved {
             Fault::Partition(Cut { links, .. }) => {
@@ -232,7 +220,9 @@ impl World {
             }
             Fault::Pause { .. } => self.inject_soon(id, &targets, ProcessFault::Pause),
             Fault::Kill { .. } => self.inject_soon(id, &targets, ProcessFault::Kill),
-            Fault::PowerCut { .. } => self.inject_soon(id, &targets, ProcessFault::PowerCut),
+            Fault::PowerCut { loss, .. } => {
+                self.inject_soon(id, &targets, ProcessFault::PowerCut(*loss))
+            }
             Fault::Clock { change, .. } => {
                 targets.into_iter().for_each(|node| self.change_clock(id, node, *change))
             }
@@ -292,7 +282,6 @@ impl World {
 
     pub(crate) fn inject(&mut self, id: u64, node: usize, process_fault: ProcessFault) {
         let machine = &mut self.nodes[node];
-        let name = machine.name.clone();
         let process = ProcessIdentity {
             pid: i32::try_from(node + 1).unwrap_or(i32::MAX),
             start_ticks: machine.incarnation,
@@ -302,7 +291,7 @@ impl World {
             _ if !is_alive => Effect::NoProcess,
             ProcessFault::Pause => Effect::ProcessStopped { process },
             ProcessFault::Kill => Effect::ProcessKilled { process },
-            ProcessFault::PowerCut => Effect::PowerLost { process },
+            ProcessFault::PowerCut(_) => Effect::PowerLost { process },
         };
         match process_fault {
             ProcessFault::Pause => {
@@ -310,30 +299,30 @@ impl World {
                     machine.paused_by.insert(id);
                 }
             }
-            ProcessFault::Kill | ProcessFault::PowerCut => {
-                machine.down_by.insert(id);
-                let power =
-                    (process_fault == ProcessFault::PowerCut).then(|| self.nemesis.power_loss(id));
-                self.kill(node, power);
-            }
+            ProcessFault::Kill => self.take_down(id, node, None),
+            ProcessFault::PowerCut(loss) => self.take_down(id, node, Some(loss)),
         }
-        self.nemesis.note(id, &name, effect);
+        self.nemesis.note(id, &self.nodes[node].name, effect);
+    }
+
+    /// Kills the process on `node`, and keeps it down until the fault `id` ends.
+    pub(crate) fn take_down(&mut self, id: u64, node: usize, power: Option<PowerLoss>) {
+        self.nodes[node].down_by.insert(id);
+        self.kill(node, power);
     }
 
     fn change_clock(&mut self, id: u64, node: usize, change: ClockChange) {
-        let now_ns = self.now_ns;
         self.observe_clock(node);
         let clock = &mut self.nodes[node].clock;
         match change {
-            ClockChange::DriftPercent(percent) => clock.drift(now_ns, percent),
-            ClockChange::JumpMs(ms) => clock.jump(now_ns, ms.saturating_mul(1_000_000)),
+            ClockChange::DriftPercent(percent) => clock.drift(self.now_ns, percent),
+            ClockChange::JumpMs(ms) => clock.jump(self.now_ns, ms.saturating_mul(1_000_000)),
             ClockChange::JumpBackMs(_) | ClockChange::BehindMs(_) => {
                 unreachable!("a configuration that sets clocks back needs libfaketime")
             }
-            ClockChange::Freeze => clock.drift(now_ns, -100),
+            ClockChange::Freeze => clock.drift(self.now_ns, -100),
         }
-        let name = self.nodes[node].name.clone();
-        self.nemesis.note(id, &name, Effect::ClockChanged);
+        self.nemesis.note(id, &self.nodes[node].name, Effect::ClockChanged);
         self.observe_clock(node);
     }
 
@@ -374,8 +363,7 @@ impl World {
                 self.oracles.durability.disk_corrupted(node);
             }
         }
-        let name = self.nodes[node].name.clone();
-        self.nemesis.note(id, &name, Effect::DiskAffected { operations: 1 });
+        self.nemesis.note(id, &self.nodes[node].name, Effect::DiskAffected { operations: 1 });
     }
 
     /// Corrupts part of a file in a way that is distinguishable from a torn write. Returns `None`
@@ -403,10 +391,9 @@ impl World {
                 // A chunk's first content is zeros.
                 DiskFault::StaleChunk => bytes[at(one)].fill(0),
                 _ => {
-                    let first = bytes[at(one)].to_vec();
-                    let second = bytes[at(other)].to_vec();
-                    bytes[at(one)].copy_from_slice(&second);
-                    bytes[at(other)].copy_from_slice(&first);
+                    for (left, right) in at(one).zip(at(other)) {
+                        bytes.swap(left, right);
+                    }
                 }
             }
         })
@@ -446,11 +433,10 @@ impl World {
     }
 
     fn undo_on(&mut self, id: u64, node: usize, resolved: &Fault<Nodes>) {
-        self.trace.record_mark(self.now_ns, node, &format!("end of {}", resolved.family()));
+        self.mark(node, &format!("end of {}", resolved.family()));
         if let Some(waiting) = self.pending_faults.get_mut(&node) {
             waiting.retain(|(fault, _)| *fault != id);
         }
-        let now_ns = self.now_ns;
         let machine = &mut self.nodes[node];
         match resolved {
             // Nothing to do: `undo` has already healed the links, the simulated operator restores
@@ -475,9 +461,8 @@ impl World {
             }
             Fault::Clock { change, .. } => {
                 self.observe_clock(node);
-                let machine = &mut self.nodes[node];
                 if !matches!(change, ClockChange::JumpMs(_)) {
-                    machine.clock.drift(now_ns, 0);
+                    self.nodes[node].clock.drift(self.now_ns, 0);
                 }
             }
             Fault::Disk { fault, .. } => {
@@ -513,12 +498,7 @@ impl World {
         let steps: Vec<(u64, Op)> =
             still_applied.map(|planned| (planned.id, operation(Action::Undo, planned))).collect();
         for (id, op) in steps {
-            self.record(Draft::new(
-                Actor::nemesis(),
-                EventKind::Info,
-                op.f.clone(),
-                op.value.clone(),
-            ));
+            self.record_nemesis(&op, op.value.clone());
             self.undo(id);
             self.record_done(id, Action::Undo, &op);
         }

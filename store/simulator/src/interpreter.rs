@@ -5,12 +5,13 @@ use labrys_catalog::clients::reference_store::{Execution, Next, TransactionMode,
 use labrys_history::{Event as HistoryEvent, EventKind};
 use labrys_seed::Seed;
 use labrys_store::client::logic::{
-    Action, ClientLogic, ClientOptions, Event as ClientEvent, Reply, Request, RequestId,
+    Action, ClientLogic, ClientOptions, Event as ClientEvent, Reply, Request,
 };
 use labrys_store::machine::SessionId;
 use labrys_workloads::Outcome;
 use labrys_workloads::generator::{Generator, Invocation, Peek, Thread};
 
+use crate::node::Requester;
 use crate::world::{Event, World};
 
 pub(crate) struct InFlight {
@@ -23,6 +24,7 @@ pub(crate) struct InFlight {
 }
 
 /// A simulated client thread, which runs the store's own client logic.
+#[derive(Default)]
 pub(crate) struct ClientThread {
     /// Index of the preferred node, modulo the node count.
     pub preferred: usize,
@@ -37,13 +39,7 @@ pub(crate) struct ClientThread {
 
 impl ClientThread {
     pub fn new(number: usize) -> ClientThread {
-        ClientThread {
-            preferred: number,
-            generation: 0,
-            logic: None,
-            in_flight: None,
-            next_wake_ms: None,
-        }
+        ClientThread { preferred: number, ..ClientThread::default() }
     }
 
     /// Returns the client logic of `process`, creating it with a new session if necessary.
@@ -138,11 +134,9 @@ impl World {
     }
 
     fn begin_request(&mut self, client: usize, request: Request) {
-        let Some(InFlight { process, deadline_ms, .. }) = &self.clients[client].in_flight else {
+        let Some(InFlight { process, deadline_ms, .. }) = self.clients[client].in_flight else {
             return;
         };
-        let process = *process;
-        let deadline_ms = *deadline_ms;
         let now_ms = self.now_ms();
         let seed = self.config.seed.fork("workload");
         let logic =
@@ -161,13 +155,8 @@ impl World {
         self.deliver_to_client(client, ClientEvent::Tick);
     }
 
-    pub(crate) fn on_reply(
-        &mut self,
-        client: usize,
-        generation: u64,
-        request: RequestId,
-        reply: Reply,
-    ) {
+    pub(crate) fn on_reply(&mut self, requester: Requester, reply: Reply) {
+        let Requester { client, generation, request } = requester;
         if self.clients[client].generation == generation {
             self.deliver_to_client(client, ClientEvent::Reply { request, reply });
         }
@@ -182,7 +171,7 @@ impl World {
         self.perform_actions(client, actions);
     }
 
-    fn perform_actions(&mut self, client: usize, actions: Vec<Action>) {
+    pub(crate) fn perform_actions(&mut self, client: usize, actions: Vec<Action>) {
         for action in actions {
             match action {
                 Action::Send(attempt) => {
@@ -204,7 +193,7 @@ impl World {
         self.schedule_client_wake(client);
     }
 
-    pub(crate) fn schedule_client_wake(&mut self, client: usize) {
+    fn schedule_client_wake(&mut self, client: usize) {
         let now_ms = self.now_ms();
         let thread = &mut self.clients[client];
         let Some(next_wake_ms) = thread.logic.as_ref().and_then(|logic| logic.wake_at_ms()) else {

@@ -7,7 +7,7 @@ use std::cell::Cell;
 use labrys_checker::observer::Observation;
 use labrys_config::InboundCut;
 use labrys_faults::types::MembershipChange;
-use labrys_store::client::logic::{Action, ClientOptions, Request};
+use labrys_store::client::logic::{ClientOptions, Request};
 use labrys_store::machine::Operation;
 use rand::seq::{IndexedRandom, SliceRandom};
 
@@ -35,8 +35,7 @@ pub(crate) fn core_makes_progress(world: &mut World) -> Result<(), Ended> {
     let mut core = core.to_vec();
     core.sort_unstable();
     for node in others {
-        world.nodes[*node].down_by.insert(LIVENESS_FAULT);
-        world.kill(*node, None);
+        world.take_down(LIVENESS_FAULT, *node, None);
     }
     let names: Vec<String> = core.iter().map(|node| world.nodes[*node].name.clone()).collect();
     world.record(Observation::Core(names.clone()).draft());
@@ -51,7 +50,7 @@ pub(crate) fn core_makes_progress(world: &mut World) -> Result<(), Ended> {
 }
 
 /// Waits until all nodes are voters again after membership faults.
-pub(crate) fn wait_for_full_membership(world: &mut World, recovery_ns: u64) -> Result<(), Ended> {
+pub(crate) fn wait_for_full_membership(world: &mut World) -> Result<(), Ended> {
     if !world.operator.is_active {
         return Ok(());
     }
@@ -59,7 +58,7 @@ pub(crate) fn wait_for_full_membership(world: &mut World, recovery_ns: u64) -> R
     // entry at a time.
     wait(
         world,
-        recovery_ns.saturating_mul(4),
+        world.recovery_timeout_ns().saturating_mul(4),
         "the membership is not restored",
         World::has_all_members,
     )
@@ -98,9 +97,8 @@ fn keeps_a_leader(world: &mut World, message: &str) -> Result<(), Ended> {
 pub(crate) fn progress_with_inbound_cut(
     world: &mut World,
     inbound_cut: InboundCut,
-    recovery_ns: u64,
 ) -> Result<(), Ended> {
-    wait(world, recovery_ns, "the cluster does not recover", World::has_converged)?;
+    wait(world, world.recovery_timeout_ns(), "the cluster does not recover", World::has_converged)?;
     let Some(node) = world.node_to_cut(inbound_cut) else { return Ok(()) };
     let name = world.nodes[node].name.clone();
     let others = (0..world.nodes.len()).filter(|other| *other != node);
@@ -118,7 +116,7 @@ pub(crate) fn progress_with_inbound_cut(
     }
     world.network.heal(LIVENESS_FAULT);
     world.operator.removed = None;
-    wait_for_full_membership(world, recovery_ns)
+    wait_for_full_membership(world)
 }
 
 impl World {
@@ -147,12 +145,7 @@ impl World {
         );
         let request = Request::Write(Operation::put("labrys-probe", "alive"));
         logic.begin(now_ms, request, u64::MAX, &mut actions);
-        for action in actions {
-            if let Action::Send(attempt) = action {
-                self.send_request(probe, attempt);
-            }
-        }
-        self.schedule_client_wake(probe);
+        self.perform_actions(probe, actions);
     }
 
     fn probe_is_done(&self) -> bool {

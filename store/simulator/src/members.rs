@@ -17,8 +17,8 @@ use std::ops::RangeInclusive;
 use labrys_faults::types::{Effect, Fault, MembershipChange, Nodes};
 use labrys_raft::{Change, Membership, NodeId, Token};
 use labrys_seed::{Rng, Seed};
-use labrys_store::client::Success;
 use labrys_store::client::logic::Reply;
+use labrys_store::client::{AttemptError, Success};
 use labrys_store::server::{ClientRequest, ReplicaInput};
 use rand::Rng as _;
 
@@ -71,9 +71,7 @@ impl World {
         match change {
             MembershipChange::Transfer => self.transfer_leadership(targets),
             MembershipChange::Replace => {
-                let members: Vec<NodeId> =
-                    targets.iter().map(|node| self.nodes[*node].id()).collect();
-                self.operator.replaced.extend(members);
+                self.operator.replaced.extend(targets.iter().map(|node| self.nodes[*node].id()));
             }
             MembershipChange::Remove | MembershipChange::Demote => {}
         }
@@ -99,10 +97,20 @@ impl World {
     }
 
     pub(crate) fn reply_to_operator(&mut self, node: usize, reply: &Reply) {
-        self.trace.record_operator_reply(self.now_ns, node, reply);
-        let Reply::Ok(Success::Transferred { leader }) = reply else { return };
+        match reply {
+            Reply::Ok(Success::MembershipChanged { .. }) => self.mark(node, "membership changed"),
+            Reply::Ok(Success::Transferred { leader }) => self.note_transfer(node, *leader),
+            Reply::Failed { error: AttemptError::NotYet | AttemptError::Malformed, detail } => {
+                self.mark(node, &format!("refused: {detail}"))
+            }
+            _ => {}
+        }
+    }
+
+    fn note_transfer(&mut self, node: usize, leader: NodeId) {
+        self.mark(node, &format!("transferred to n{leader}"));
         let from = self.nodes[node].name.clone();
-        let to = self.nodes[position(*leader)].name.clone();
+        let to = self.nodes[position(leader)].name.clone();
         let is_transfer = |fault: &Fault<Nodes>| {
             matches!(fault, Fault::Membership { change: MembershipChange::Transfer, .. })
         };
@@ -197,14 +205,14 @@ impl World {
     /// of its voters are in that leader's term, so no later leader can have changed it.
     pub(crate) fn certain_membership(&self) -> Option<Membership> {
         let (_, leader) = *self.leading().first()?;
-        let replica = &self.nodes[leader].process.as_ref()?.replica;
-        let raft = replica.raft().status();
-        let membership = replica.raft().membership();
+        let core = self.nodes[leader].process.as_ref()?.replica.raft();
+        let raft = core.status();
+        let membership = core.membership();
         let follows = |voter: &&NodeId| {
             let expected = (**voter, raft.term, raft.leader);
             self.statuses().any(|(_, status)| (status.id, status.term, status.leader) == expected)
         };
-        let is_certain = replica.raft().membership_index() <= raft.commit
+        let is_certain = core.membership_index() <= raft.commit
             && !membership.is_joint()
             && membership.voters.iter().filter(follows).count() * 2 > membership.voters.len();
         is_certain.then(|| membership.clone())

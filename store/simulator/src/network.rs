@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_faults::types::LinkFault;
 use labrys_nemesis::{MAX_BACKLOG_MS, grown_delay_ms};
-use labrys_raft::{Message, MessageBody, Payload};
+use labrys_raft::{Message, MessageBody};
 use labrys_seed::Rng;
 use rand::Rng as _;
 
@@ -208,14 +208,11 @@ impl Delivery {
 pub fn size_bytes(message: &Message) -> u64 {
     const OVERHEAD: u64 = 200;
     const PER_ENTRY: u64 = 24;
-    let payload = |payload: &Payload| match payload {
-        Payload::Command(command) => command.len() as u64,
-        Payload::Noop | Payload::Membership(_) => 0,
-    };
+
     OVERHEAD
         + match &message.body {
             MessageBody::Append { entries, .. } => {
-                entries.iter().map(|entry| PER_ENTRY + payload(&entry.payload)).sum()
+                entries.iter().map(|entry| PER_ENTRY + entry.payload.command_bytes()).sum()
             }
             MessageBody::InstallSnapshot { data, .. } => data.len() as u64,
             _ => 0,

@@ -93,9 +93,9 @@ pub struct ExitCause {
     pub detail: String,
 }
 
-impl ExitCause {
-    fn disk_error(status: &'static str, error: impl ToString) -> ExitCause {
-        ExitCause { status, may_be_disk: true, detail: error.to_string() }
+impl From<StorageError> for ExitCause {
+    fn from(error: StorageError) -> ExitCause {
+        ExitCause { status: "disk failure", may_be_disk: true, detail: error.to_string() }
     }
 }
 
@@ -158,8 +158,9 @@ impl SimulatedNode {
         let log = Box::new(self.disk.clone());
         let snapshots = Box::new(self.disk.clone());
         let restored = catch_panic(|| restore(log, snapshots, &self.options, false))?;
-        let Restored { wal, replica, applier, store, .. } =
-            restored.map_err(|error| ExitCause::disk_error("does not start", error))?;
+        let Restored { wal, replica, applier, store, .. } = restored.map_err(|error| {
+            ExitCause { status: "does not start", may_be_disk: true, detail: error.to_string() }
+        })?;
         self.process = Some(Process {
             replica,
             applier,
@@ -260,9 +261,8 @@ impl Process {
     /// Completes the write in progress, and returns the last sequence number that is now durable.
     pub fn end_write(&mut self) -> Result<Option<Sequence>, ExitCause> {
         let Some(group) = self.writing.take() else { return Ok(None) };
-        let failed = |error: StorageError| ExitCause::disk_error("disk failure", error);
-        self.wal.write(&group).map_err(failed)?;
-        self.wal.compact(self.compact_up_to).map_err(failed)?;
+        self.wal.write(&group)?;
+        self.wal.compact(self.compact_up_to)?;
         let sequence = group.last().map(|batch| batch.sequence);
         if let Some(sequence) = sequence {
             self.inbox.push(ReplicaInput::Persisted { sequence });
@@ -273,9 +273,7 @@ impl Process {
     /// Completes the snapshot job in progress.
     pub fn end_job(&mut self, id: NodeId) -> Result<Option<SnapshotEvent>, ExitCause> {
         let Some(job) = self.jobs.pop_front() else { return Ok(None) };
-        let snapshots = &mut self.snapshots;
-        let done = catch_panic(|| work(snapshots, id, job))?;
-        done.map_err(|error| ExitCause::disk_error("disk failure", error))
+        Ok(catch_panic(|| work(&mut self.snapshots, id, job))??)
     }
 }
 
@@ -302,5 +300,5 @@ pub(crate) fn catch_panic<T>(body: impl FnOnce() -> T) -> Result<T, ExitCause> {
         let detail = message.unwrap_or_else(|| "without a message".to_owned());
         ExitCause { status: "panic", may_be_disk: false, detail }
     })?;
-    read.map_err(|error| ExitCause::disk_error("disk failure", error))
+    Ok(read?)
 }

@@ -40,7 +40,7 @@ use crate::environment::{randomize_store, shorten_log};
 use crate::interpreter::Remaining;
 use crate::oracles::Violation;
 use crate::trace::Trace;
-use crate::world::{World, address_of};
+use crate::world::{MILLISECOND, World, address_of};
 use crate::{Config, liveness};
 
 /// How a run ended.
@@ -76,7 +76,6 @@ pub struct Simulated {
     pub trace: Trace,
 }
 
-const MILLISECOND: u64 = 1_000_000;
 /// Polling interval of [`wait`].
 const CHECK_EVERY_NS: u64 = 5 * MILLISECOND;
 
@@ -89,19 +88,13 @@ const CHECK_EVERY_NS: u64 = 5 * MILLISECOND;
 pub fn run(run: &Config, budget: Budget<'_>, is_traced: bool) -> Result<Simulated> {
     let config = &run.test;
     let plan = planned(config)?;
-    let mut world = World::new(run, client_options(config)?, node_options(run)?, &plan.schedule);
+    let mut world = World::new(run, client_options(config)?, store_options(run)?, &plan.schedule);
     world.trace.is_kept = is_traced;
-    let Workload { generator, again, old_keys, final_generator } =
-        labrys_workloads::build(&config.workload, &config.workload_options())?;
+    let mut workload = labrys_workloads::build(&config.workload, &config.workload_options())?;
     let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
     let steps = PlannedFaults::new(&plan.schedule, ends_ms, world.nemesis.signals());
     let skipped_faults = steps.skipped_faults();
-    let workload = Workload {
-        generator: any(vec![generator, steps.boxed()]).boxed(),
-        again,
-        old_keys,
-        final_generator,
-    };
+    workload.generator = any(vec![workload.generator, steps.boxed()]).boxed();
     // A simulated node starts at once.
     let announcement = announce(config, &plan, config.node_names(), Duration::ZERO)?;
     let ended = match phases(&mut world, config, &announcement, workload, &skipped_faults) {
@@ -116,25 +109,13 @@ pub fn run(run: &Config, budget: Budget<'_>, is_traced: bool) -> Result<Simulate
     check_world(world, ended, budget)
 }
 
-/// Returns a function from node ID to that node's server options.
-pub(crate) fn node_options(config: &Config) -> Result<impl Fn(u64) -> ServerOptions, ConfigError> {
-    let options = store_options(config)?;
-    let seed = config.test.seed.fork("store");
-    Ok(move |id| {
-        let mut options = options.clone();
-        (options.raft.id, options.raft.seed) = (NodeId(id), seed.fork_index(id).0);
-        options
-    })
-}
-
-fn store_options(
+/// Returns the options that all nodes share.
+pub(crate) fn store_options(
     Config { test: config, simulation }: &Config,
 ) -> Result<ServerOptions, ConfigError> {
     reference_store::ReferenceStore.check(config)?;
-    let mut options = parsed_options(config)?;
-    options = options.with_initial_members(
-        (1..=config.nodes as u64).map(|id| (id, address_of(NodeId(id)))).collect(),
-    );
+    let members = (1..=config.nodes as u64).map(|id| (id, address_of(NodeId(id))));
+    let mut options = parsed_options(config)?.with_initial_members(members.collect());
     options.raft.defects = defects(config)?;
     if simulation.randomize_store {
         randomize_store(&mut options, config);
@@ -176,7 +157,7 @@ fn phases(
     mut workload: Workload,
     skipped_faults: &SkippedFaults,
 ) -> Result<(), Stopped> {
-    let timeout_ns = u64::try_from(config.recovery_timeout().as_nanos()).unwrap_or(u64::MAX);
+    let timeout_ns = world.recovery_timeout_ns();
     (0..world.nodes.len()).for_each(|node| world.start(node));
     wait(world, timeout_ns, "the cluster does not come up", World::is_ready)?;
     world.origin_ns = world.now_ns;
@@ -186,9 +167,9 @@ fn phases(
         world.record(SkippedFaults::describe(&fault).draft());
     }
     world.heal();
-    liveness::wait_for_full_membership(world, timeout_ns)?;
+    liveness::wait_for_full_membership(world)?;
     if config.inbound_cut != InboundCut::None {
-        liveness::progress_with_inbound_cut(world, config.inbound_cut, timeout_ns)?;
+        liveness::progress_with_inbound_cut(world, config.inbound_cut)?;
     }
     if world.simulation.core {
         liveness::core_makes_progress(world)?;
@@ -274,7 +255,7 @@ impl World {
     /// entry.
     fn is_ready(&self) -> bool {
         self.nodes.iter().all(|node| node.process.is_some())
-            && self.follow_one_leader(self.nodes.len() / 2 + 1, 1)
+            && self.follow_one_leader(self.nodes.len() / 2 + 1)
     }
 
     /// Returns whether all nodes are running, follow the same leader, and have applied every
@@ -282,17 +263,17 @@ impl World {
     pub(crate) fn has_converged(&self) -> bool {
         let commit = self.statuses().map(|(_, status)| status.commit).max().unwrap_or_default();
         self.nodes.iter().all(|node| node.is_running())
-            && self.follow_one_leader(self.nodes.len(), 1)
+            && self.follow_one_leader(self.nodes.len())
             && self.statuses().all(|(_, status)| status.applied >= commit)
     }
 
-    fn follow_one_leader(&self, followers: usize, commit: u64) -> bool {
+    fn follow_one_leader(&self, followers: usize) -> bool {
         let leaders = self.statuses().filter(|(_, status)| status.leader == Some(status.id));
         let Some((_, newest)) = leaders.max_by_key(|(_, status)| status.term) else { return false };
         let follows_leader = |(_, status): &(usize, Status)| {
             (status.term, status.leader) == (newest.term, newest.leader)
         };
-        self.statuses().filter(follows_leader).count() >= followers && newest.commit.0 >= commit
+        self.statuses().filter(follows_leader).count() >= followers && newest.commit.0 > 0
     }
 
     /// Describes the state of each node, for error messages.
@@ -337,33 +318,20 @@ impl World {
 pub(crate) fn check_world(mut world: World, ended: Ended, budget: Budget<'_>) -> Result<Simulated> {
     record_end(&mut world, &ended);
     let origin_ns = clock_origin_ns(&world);
-    let World {
-        config,
-        history,
-        oracles,
-        nemesis,
-        now_ns,
-        handled,
-        snapshots_installed,
-        trace,
-        event_queue,
-        ..
-    } = world;
-    let trace = trace.finish(event_queue, origin_ns);
-    let history = History::new(history).map_err(|(index, problem)| {
+    let history = History::new(world.history).map_err(|(index, problem)| {
         anyhow!("event {index} of the simulated history: {problem}; this is a bug in Labrys")
     })?;
-    let verdict = check_run(&config, &history, budget)?;
+    let verdict = check_run(&world.config, &history, budget)?;
     Ok(Simulated {
         history,
-        schedule: nemesis.into_injected(),
+        schedule: world.nemesis.into_injected(),
         ended,
-        violations: oracles.violations,
+        violations: world.oracles.violations,
         verdict,
-        simulated: Duration::from_nanos(now_ns),
-        events: handled,
-        snapshots_installed,
-        trace,
+        simulated: Duration::from_nanos(world.now_ns),
+        events: world.handled,
+        snapshots_installed: world.snapshots_installed,
+        trace: world.trace.finish(world.event_queue, origin_ns),
     })
 }
 

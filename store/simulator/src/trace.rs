@@ -3,16 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_raft::{Message, MessageBody};
+use labrys_reports::lamport::Mark;
 use labrys_store::client::logic::Reply;
-use labrys_store::client::{AttemptError, Success};
-use serde::Serialize;
 
 use crate::event_queue::EventQueue;
 use crate::world::Event;
 
 /// A message between two nodes.
 #[allow(missing_docs, reason = "the field names are self-explanatory")]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TracedMessage {
     pub sent_ns: u64,
     /// Arrival time, or `None` if the message was lost.
@@ -24,11 +23,10 @@ pub struct TracedMessage {
 
 /// A client request, or the reply to one.
 #[allow(missing_docs, reason = "the field names are self-explanatory")]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TracedCall {
     pub sent_ns: u64,
     /// Arrival time, or `None` if the request or reply was lost.
-    #[serde(rename = "arrives_ns")]
     pub arrived_ns: Option<u64>,
     pub client: usize,
     pub node: usize,
@@ -37,29 +35,19 @@ pub struct TracedCall {
     pub label: String,
 }
 
-/// An event on a node.
-#[allow(missing_docs, reason = "the field names are self-explanatory")]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct TracedMark {
-    pub at_ns: u64,
-    pub node: usize,
-    pub label: String,
-}
-
 /// The messages and events of a run. Empty unless `is_kept` is set.
 #[allow(missing_docs, reason = "the field names are self-explanatory")]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trace {
     /// Simulated time at which the history starts. History timestamps are relative to it.
     pub history_begins_ns: u64,
-    #[serde(skip)]
     pub is_kept: bool,
     /// Messages between nodes, in order of sending.
     pub messages: Vec<TracedMessage>,
     /// Client requests and replies, in order of sending.
     pub calls: Vec<TracedCall>,
-    /// Node events, in order of time.
-    pub marks: Vec<TracedMark>,
+    /// Node events, in order of time. Each line is the index of a node.
+    pub marks: Vec<Mark>,
 }
 
 impl Trace {
@@ -70,20 +58,19 @@ impl Trace {
         from: usize,
         to: usize,
         message: &Message,
-    ) -> u64 {
+    ) -> usize {
         if !self.is_kept {
             return 0;
         }
         let label = label_of(message);
         self.messages.push(TracedMessage { sent_ns, arrived_ns: None, from, to, label });
-        self.messages.len() as u64 - 1
+        self.messages.len() - 1
     }
 
     /// Records the arrival of a message. If the network duplicated the message, only the first
     /// arrival is kept.
-    pub(crate) fn record_arrival(&mut self, number: u64, at_ns: u64) {
-        let message = usize::try_from(number).ok().and_then(|number| self.messages.get_mut(number));
-        if let Some(message) = message {
+    pub(crate) fn record_arrival(&mut self, number: usize, at_ns: u64) {
+        if let Some(message) = self.messages.get_mut(number) {
             message.arrived_ns.get_or_insert(at_ns);
         }
     }
@@ -91,7 +78,8 @@ impl Trace {
     /// Records a client request, or a reply if `reply` is given.
     pub(crate) fn record_call(
         &mut self,
-        (sent_ns, arrived_ns): (u64, Option<u64>),
+        sent_ns: u64,
+        arrived_ns: Option<u64>,
         client: usize,
         node: usize,
         reply: Option<&Reply>,
@@ -130,25 +118,13 @@ impl Trace {
     /// Records an event on a node.
     pub(crate) fn record_mark(&mut self, at_ns: u64, node: usize, label: &str) {
         if self.is_kept {
-            self.marks.push(TracedMark { at_ns, node, label: label.to_owned() });
+            self.marks.push(Mark { at_ns, line: node, label: label.to_owned() });
         }
     }
 
-    /// Records the result of a membership change or leadership transfer that the simulated operator
-    /// requested.
-    pub(crate) fn record_operator_reply(&mut self, at_ns: u64, node: usize, reply: &Reply) {
-        match reply {
-            Reply::Ok(Success::MembershipChanged { .. }) => {
-                self.record_mark(at_ns, node, "membership changed");
-            }
-            Reply::Ok(Success::Transferred { leader }) => {
-                self.record_mark(at_ns, node, &format!("transferred to n{leader}"));
-            }
-            Reply::Failed { error: AttemptError::NotYet | AttemptError::Malformed, detail } => {
-                self.record_mark(at_ns, node, &format!("refused: {detail}"));
-            }
-            _ => {}
-        }
+    /// Converts a simulated time to the history's clock.
+    pub(crate) fn history_ns(&self, time_ns: u64) -> u64 {
+        time_ns.saturating_sub(self.history_begins_ns)
     }
 }
 

@@ -12,13 +12,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_checker::observer::{ExitStatus, Observation};
-use labrys_config::{Checks, TestConfig};
+use labrys_config::TestConfig;
 use labrys_faults::types::{PowerLoss, Schedule};
 use labrys_history::{Draft, Event as HistoryEvent};
 use labrys_raft::{Config, Message, NodeId, Role, Status, Term};
 use labrys_seed::Rng;
 use labrys_store::client::AttemptError;
-use labrys_store::client::logic::{Attempt, ClientOptions, Reply, RequestId, Success};
+use labrys_store::client::logic::{Attempt, ClientOptions, Reply, Success};
 use labrys_store::disk::SimulatedDisk;
 use labrys_store::server::{
     ReplicaInput, ReplicaOutput, ServerOptions, SnapshotEvent, SnapshotJob,
@@ -44,17 +44,10 @@ use crate::watches::Watch;
 #[derive(Debug)]
 pub(crate) enum Event {
     Start { node: usize, incarnation: u64 },
-    // A process's timer fires.
-    Tick { node: usize, incarnation: u64 },
-    // A process handles its inbox.
-    Wake { node: usize, incarnation: u64 },
-    // A log write completes.
-    WriteDone { node: usize, incarnation: u64 },
-    // A snapshot job completes.
-    SnapshotJobDone { node: usize, incarnation: u64 },
-    Arrive { message: Message, number: u64 },
+    Process { node: usize, incarnation: u64, due: Due },
+    Arrive { message: Message, number: usize },
     Request { node: usize, requester: Requester, attempt: Attempt },
-    Reply { client: usize, generation: u64, request: RequestId, reply: Reply },
+    Reply { requester: Requester, reply: Reply },
     // A client's timer fires.
     ClientWake { client: usize, generation: u64 },
     // A client polls its watch.
@@ -69,11 +62,22 @@ pub(crate) enum Event {
     Reconcile,
 }
 
+/// What a process has scheduled for itself.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Due {
+    /// Its timer fires.
+    Tick,
+    /// It handles its inbox.
+    Wake,
+    WriteDone,
+    SnapshotJobDone,
+}
+
 /// A process fault, which can be injected in the middle of a step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum ProcessFault {
     Kill,
-    PowerCut,
+    PowerCut(PowerLoss),
     Pause,
 }
 
@@ -81,7 +85,7 @@ pub struct World {
     pub(crate) config: TestConfig,
     pub(crate) simulation: SimulationOptions,
     pub(crate) client_options: ClientOptions,
-    /// Raft configuration of the first node. The others differ only in ID and seed.
+    /// The nodes' Raft configuration, except for the ID and the seed.
     pub(crate) raft: Config,
     pub(crate) now_ns: u64,
     /// Simulated time at which the history starts.
@@ -111,20 +115,20 @@ pub struct World {
     /// entirely.
     pub(crate) is_exact: bool,
     /// Messages held back until their link is released, by (sender, receiver).
-    pub(crate) held_links: BTreeMap<(usize, usize), Vec<(Message, u64)>>,
+    pub(crate) held_links: BTreeMap<(usize, usize), Vec<(Message, usize)>>,
     /// Clients whose next reply is lost.
     pub(crate) lost_replies: BTreeSet<usize>,
     /// Completions not yet delivered to the generator.
     pub(crate) completed: Vec<(Thread, HistoryEvent)>,
 }
 
-const MILLISECOND: u64 = 1_000_000;
+pub(crate) const MILLISECOND: u64 = 1_000_000;
 
 impl World {
     pub(crate) fn new(
         crate::Config { test: config, simulation }: &crate::Config,
         client_options: ClientOptions,
-        options: impl Fn(u64) -> ServerOptions,
+        options: ServerOptions,
         schedule: &Schedule,
     ) -> World {
         let seed = config.seed.fork("simulation");
@@ -134,7 +138,10 @@ impl World {
         let nodes: Vec<SimulatedNode> = (1..=config.nodes as u64)
             .map(|id| {
                 let clock = NodeClock::starting_at(rng.random_range(0..3_600_000 * MILLISECOND));
-                SimulatedNode::new(options(id), clock, applier_lags)
+                let mut options = options.clone();
+                options.raft.id = NodeId(id);
+                options.raft.seed = config.seed.fork("store").fork_index(id).0;
+                SimulatedNode::new(options, clock, applier_lags)
             })
             .collect();
         World {
@@ -154,11 +161,7 @@ impl World {
             nemesis: Nemesis::new(schedule, config.seed.fork("nemesis")),
             operator: Operator::new(nodes.iter().map(|node| node.id()), seed.fork("operator")),
             history: Vec::new(),
-            oracles: if config.checks == Checks::BlackBox {
-                Oracles::off()
-            } else {
-                Oracles::default()
-            },
+            oracles: Oracles::new(config.checks),
             trace: Trace::default(),
             handled: 0,
             snapshots_installed: 0,
@@ -168,7 +171,7 @@ impl World {
             lost_replies: BTreeSet::new(),
             completed: Vec::new(),
             nodes,
-            raft: options(1).raft,
+            raft: options.raft,
             client_options,
             config: config.clone(),
             simulation: simulation.clone(),
@@ -188,6 +191,17 @@ impl World {
         self.event_queue.push(self.now_ns + after_ns, event);
     }
 
+    /// Schedules an event for the current process on `node`.
+    fn schedule_on(&mut self, node: usize, after_ns: u64, due: Due) {
+        let incarnation = self.nodes[node].incarnation;
+        self.schedule_in(after_ns, Event::Process { node, incarnation, due });
+    }
+
+    /// Notes an event of `node` in the trace.
+    pub(crate) fn mark(&mut self, node: usize, label: &str) {
+        self.trace.record_mark(self.now_ns, node, label);
+    }
+
     pub(crate) fn record(&mut self, draft: Draft) -> HistoryEvent {
         let event = draft.at(self.history.len() as u64, self.time_ns());
         self.history.push(event.clone());
@@ -203,9 +217,7 @@ impl World {
             Event::Request { node, requester, attempt } => {
                 self.on_request(node, requester, attempt)
             }
-            Event::Reply { client, generation, request, reply } => {
-                self.on_reply(client, generation, request, reply);
-            }
+            Event::Reply { requester, reply } => self.on_reply(requester, reply),
             Event::ClientWake { client, generation } => self.on_client_wake(client, generation),
             Event::PollWatch { client, watch } => self.poll_watch(client, watch),
             Event::Schedule => self.scheduled_ns = None,
@@ -213,26 +225,18 @@ impl World {
             Event::NemesisDone => self.nemesis_done(),
             Event::Reconcile => self.reconcile(),
             Event::Start { node, incarnation } => self.start_now(node, incarnation),
-            event => self.on_process_event(event),
+            Event::Process { node, incarnation, .. }
+                if incarnation != self.nodes[node].incarnation => {}
+            Event::Process { node, .. } => self.on_process_event(node, event),
+            Event::Arrive { ref message, .. } => self.on_process_event(position(message.to), event),
         }
         true
     }
 
     /// Handles an event for a process, or defers it while the process is paused.
-    fn on_process_event(&mut self, event: Event) {
-        let (node, incarnation) = match &event {
-            Event::Tick { node, incarnation }
-            | Event::Wake { node, incarnation }
-            | Event::WriteDone { node, incarnation }
-            | Event::SnapshotJobDone { node, incarnation } => (*node, *incarnation),
-            Event::Arrive { message, .. } => {
-                let node = position(message.to);
-                (node, self.nodes[node].incarnation)
-            }
-            _ => return,
-        };
+    fn on_process_event(&mut self, node: usize, event: Event) {
         let machine = &self.nodes[node];
-        if machine.process.is_none() || machine.incarnation != incarnation {
+        if machine.process.is_none() {
             return;
         }
         if !machine.paused_by.is_empty() {
@@ -240,13 +244,13 @@ impl World {
             return;
         }
         match event {
-            Event::Tick { .. } => {
+            Event::Process { due: Due::Tick, .. } => {
                 self.schedule_tick(node);
                 self.step(node);
             }
-            Event::Wake { .. } => self.step(node),
-            Event::WriteDone { .. } => self.on_write_done(node),
-            Event::SnapshotJobDone { .. } => self.on_snapshot_job_done(node),
+            Event::Process { due: Due::Wake, .. } => self.step(node),
+            Event::Process { due: Due::WriteDone, .. } => self.on_write_done(node),
+            Event::Process { due: Due::SnapshotJobDone, .. } => self.on_snapshot_job_done(node),
             Event::Arrive { message, number } => {
                 self.trace.record_arrival(number, self.now_ns);
                 self.enqueue(node, ReplicaInput::Receive(message));
@@ -273,35 +277,29 @@ impl World {
         match machine.start(self.now_ns) {
             Ok(()) => {
                 self.network.reset(node);
-                let machine = &self.nodes[node];
-                if let Some(process) = &machine.process {
+                if let Some(process) = &self.nodes[node].process {
                     self.oracles.started(self.now_ns, node, &process.replica);
-                    self.oracles.stepped(
-                        self.now_ns,
-                        node,
-                        &process.replica,
-                        process.applier.machine(),
-                    );
+                    self.oracles.stepped(self.now_ns, node, process);
                 }
-                self.trace.record_mark(self.now_ns, node, "starts");
+                self.mark(node, "starts");
                 self.schedule_tick(node);
             }
             Err(cause) => self.exited(node, cause),
         }
     }
 
+    /// The interval is a quarter of the heartbeat interval, as in the server.
     fn schedule_tick(&mut self, node: usize) {
-        let incarnation = self.nodes[node].incarnation;
-        self.schedule_in(self.tick_ns(), Event::Tick { node, incarnation });
-    }
-
-    /// Returns the tick interval: a quarter of the heartbeat interval, as in the server.
-    fn tick_ns(&self) -> u64 {
-        (self.raft.heartbeat_interval_ms / 4).max(1) * MILLISECOND
+        let after_ns = (self.raft.heartbeat_interval_ms / 4).max(1) * MILLISECOND;
+        self.schedule_on(node, after_ns, Due::Tick);
     }
 
     pub(crate) fn election_timeout_ns(&self) -> u64 {
         self.raft.election_timeout_ms.saturating_mul(MILLISECOND)
+    }
+
+    pub(crate) fn recovery_timeout_ns(&self) -> u64 {
+        u64::try_from(self.config.recovery_timeout().as_nanos()).unwrap_or(u64::MAX)
     }
 
     /// Adds an input to a process's inbox and wakes the process.
@@ -314,15 +312,13 @@ impl World {
 
     /// Schedules a step of the process, unless one is already scheduled.
     pub(crate) fn wake(&mut self, node: usize) {
-        let machine = &mut self.nodes[node];
-        let incarnation = machine.incarnation;
-        let Some(process) = machine.process.as_mut().filter(|process| !process.is_step_scheduled)
-        else {
-            return;
-        };
-        process.is_step_scheduled = true;
-        let after_ns = duration_ns(self.simulation.wake_up_us, 1_000, &mut self.rng);
-        self.schedule_in(after_ns, Event::Wake { node, incarnation });
+        if let Some(process) = &mut self.nodes[node].process
+            && !process.is_step_scheduled
+        {
+            process.is_step_scheduled = true;
+            let after_ns = duration_ns(self.simulation.wake_up_us, 1_000, &mut self.rng);
+            self.schedule_on(node, after_ns, Due::Wake);
+        }
     }
 
     fn step(&mut self, node: usize) {
@@ -330,12 +326,7 @@ impl World {
             Err(cause) => self.exited(node, cause),
             Ok(outputs) => {
                 if let Some(process) = &self.nodes[node].process {
-                    self.oracles.stepped(
-                        self.now_ns,
-                        node,
-                        &process.replica,
-                        process.applier.machine(),
-                    );
+                    self.oracles.stepped(self.now_ns, node, process);
                 }
                 self.execute(node, outputs);
             }
@@ -379,7 +370,7 @@ impl World {
         let held = self.held.remove(&node).unwrap_or_default();
         let (timers, arrivals): (Vec<_>, Vec<_>) = held
             .into_iter()
-            .partition(|event| matches!(event, Event::Tick { .. } | Event::Wake { .. }));
+            .partition(|event| matches!(event, Event::Process { due: Due::Tick | Due::Wake, .. }));
         for event in arrivals.into_iter().chain(timers) {
             self.schedule_in(0, event);
         }
@@ -387,7 +378,6 @@ impl World {
 
     fn execute_output(&mut self, node: usize, output: ReplicaOutput) {
         let now_ns = self.now_ns;
-        let incarnation = self.nodes[node].incarnation;
         let Some(process) = &mut self.nodes[node].process else { return };
         match output {
             ReplicaOutput::Persist(batch) => {
@@ -412,7 +402,7 @@ impl World {
                 }
                 process.jobs.push_back(job);
                 if process.jobs.len() == 1 {
-                    self.schedule_snapshot_job(node, incarnation);
+                    self.schedule_snapshot_job(node);
                 }
             }
             ReplicaOutput::Send(message) => {
@@ -424,27 +414,23 @@ impl World {
                 None => self.reply_to_operator(node, &reply),
             },
             ReplicaOutput::AnswerUnderLease { token, reply, valid_until_ms } => {
-                let is_valid = self.nodes[node].process_ms(now_ns) < valid_until_ms;
-                if let Some(status) = self.status_of(node)
-                    && is_valid
-                {
+                let status = process.replica.raft().status();
+                let requester = process.waiting.remove(&token);
+                let reply = if self.nodes[node].process_ms(now_ns) < valid_until_ms {
                     self.oracles.served_lease_read(now_ns, node, &status);
-                }
-                let process = self.nodes[node].process.as_mut();
-                if let Some(requester) = process.and_then(|process| process.waiting.remove(&token))
-                {
-                    self.check_and_reply(
-                        node,
-                        requester,
-                        if is_valid { reply } else { Reply::lease_expired() },
-                    );
+                    reply
+                } else {
+                    Reply::lease_expired()
+                };
+                if let Some(requester) = requester {
+                    self.check_and_reply(node, requester, reply);
                 }
             }
             ReplicaOutput::RoleChanged { term, role, .. } => {
                 let leads = role == Role::Leader;
                 let was_leader = std::mem::replace(&mut process.is_leader, leads);
                 if leads {
-                    self.trace.record_mark(now_ns, node, &format!("leads term {term}"));
+                    self.mark(node, &format!("leads term {term}"));
                     let name = self.nodes[node].name.clone();
                     self.record(Observation::Leader { node: name, term: term.0 }.draft());
                     if self.operator.is_active {
@@ -506,7 +492,7 @@ impl World {
         }
     }
 
-    fn transmit(&mut self, node: usize, to: usize, message: Message, number: u64) {
+    fn transmit(&mut self, node: usize, to: usize, message: Message, number: usize) {
         let arrivals = self.network.deliver(self.now_ns, node, to, size_bytes(&message));
         for (message, at_ns) in std::iter::repeat_n(message, arrivals.len()).zip(arrivals) {
             self.event_queue.push(at_ns, Event::Arrive { message, number });
@@ -514,10 +500,8 @@ impl World {
     }
 
     fn schedule_write(&mut self, node: usize) {
-        let incarnation = self.nodes[node].incarnation;
         let takes_ns = duration_ns(self.simulation.log_write_us, 1_000, &mut self.rng);
-        let takes_ns = takes_ns + self.nodes[node].slow_sync_ns;
-        self.schedule_in(takes_ns, Event::WriteDone { node, incarnation });
+        self.schedule_on(node, takes_ns + self.nodes[node].slow_sync_ns, Due::WriteDone);
     }
 
     fn on_write_done(&mut self, node: usize) {
@@ -537,14 +521,13 @@ impl World {
         }
     }
 
-    fn schedule_snapshot_job(&mut self, node: usize, incarnation: u64) {
+    fn schedule_snapshot_job(&mut self, node: usize) {
         let takes_ns = duration_ns(self.simulation.snapshot_us, 1_000, &mut self.rng);
-        self.schedule_in(takes_ns, Event::SnapshotJobDone { node, incarnation });
+        self.schedule_on(node, takes_ns, Due::SnapshotJobDone);
     }
 
     fn on_snapshot_job_done(&mut self, node: usize) {
         let id = self.nodes[node].id();
-        let incarnation = self.nodes[node].incarnation;
         let Some(process) = &mut self.nodes[node].process else { return };
         match process.end_job(id) {
             Err(cause) => self.exited(node, cause),
@@ -564,29 +547,23 @@ impl World {
                     self.enqueue(node, ReplicaInput::Snapshot(event));
                 }
                 if has_more_work {
-                    self.schedule_snapshot_job(node, incarnation);
+                    self.schedule_snapshot_job(node);
                 }
             }
         }
     }
 
     fn on_request(&mut self, node: usize, requester: Requester, attempt: Attempt) {
-        if self.nodes[node].process.is_none() {
+        let machine = &mut self.nodes[node];
+        let Some(process) = &mut machine.process else {
             let detail = format!("no process listens on {}", self.addresses[node]);
-            self.reply(
-                node,
-                requester,
-                Reply::Failed { error: AttemptError::CannotConnect, detail },
-            );
-            return;
-        }
-        if !self.nodes[node].paused_by.is_empty() {
-            self.held.entry(node).or_default().push(Event::Request { node, requester, attempt });
-            return;
-        }
-        if let Some(process) = &mut self.nodes[node].process {
+            return self.reply(node, requester, Reply::failed(AttemptError::CannotConnect, detail));
+        };
+        if machine.paused_by.is_empty() {
             process.accept_request(requester, attempt.body);
             self.wake(node);
+        } else {
+            self.held.entry(node).or_default().push(Event::Request { node, requester, attempt });
         }
     }
 
@@ -599,48 +576,33 @@ impl World {
 
     fn reply(&mut self, node: usize, requester: Requester, reply: Reply) {
         let clients = self.nodes.len();
-        if self.lost_replies.remove(&requester.client) || self.network.loses(node, clients) {
-            return self.trace.record_call(
-                (self.now_ns, None),
-                requester.client,
-                node,
-                Some(&reply),
-            );
+        let is_lost =
+            self.lost_replies.remove(&requester.client) || self.network.loses(node, clients);
+        let arrives_ns = (!is_lost).then(|| self.now_ns + self.network.latency_ns());
+        self.trace.record_call(self.now_ns, arrives_ns, requester.client, node, Some(&reply));
+        if let Some(at_ns) = arrives_ns {
+            self.event_queue.push(at_ns, Event::Reply { requester, reply });
         }
-        let after_ns = self.network.latency_ns();
-        self.trace.record_call(
-            (self.now_ns, Some(self.now_ns + after_ns)),
-            requester.client,
-            node,
-            Some(&reply),
-        );
-        let Requester { client, generation, request, .. } = requester;
-        self.schedule_in(after_ns, Event::Reply { client, generation, request, reply });
     }
 
     pub(crate) fn send_request(&mut self, client: usize, attempt: Attempt) {
         let generation = self.clients[client].generation;
         let requester = Requester { client, generation, request: attempt.request };
         let clients = self.nodes.len();
-        if self.network.loses(clients, attempt.node) {
-            return self.trace.record_call((self.now_ns, None), client, attempt.node, None);
+        let node = attempt.node;
+        let is_lost = self.network.loses(clients, node);
+        let arrives_ns = (!is_lost).then(|| self.now_ns + self.network.latency_ns());
+        self.trace.record_call(self.now_ns, arrives_ns, client, node, None);
+        if let Some(at_ns) = arrives_ns {
+            self.event_queue.push(at_ns, Event::Request { node, requester, attempt });
         }
-        let after_ns = self.network.latency_ns();
-        self.trace.record_call(
-            (self.now_ns, Some(self.now_ns + after_ns)),
-            client,
-            attempt.node,
-            None,
-        );
-        self.schedule_in(after_ns, Event::Request { node: attempt.node, requester, attempt });
     }
 
     /// Kills the process on `node`, optionally with a power loss. Its waiting clients see their
     /// connections close.
     pub(crate) fn kill(&mut self, node: usize, power: Option<PowerLoss>) {
-        let rng = &mut self.rng;
-        let is_exact = self.is_exact;
-        let mut choose = |limit: u64| if is_exact { 0 } else { rng.random_range(0..=limit) };
+        let mut choose =
+            |limit: u64| if self.is_exact { 0 } else { self.rng.random_range(0..=limit) };
         let requesters = self.nodes[node].kill(&mut choose);
         if let Some(loss) = power {
             // Of the unsynced data, nothing survives a quarter of the time, everything survives
@@ -663,16 +625,12 @@ impl World {
         self.pending_faults.remove(&node);
         for requester in requesters {
             let detail = format!("{} closed the connection", self.addresses[node]);
-            self.reply(
-                node,
-                requester,
-                Reply::Failed { error: AttemptError::ConnectionLost, detail },
-            );
+            self.reply(node, requester, Reply::failed(AttemptError::ConnectionLost, detail));
         }
     }
 
     pub(crate) fn exited(&mut self, node: usize, cause: ExitCause) {
-        let is_fault = cause.may_be_disk && self.nemesis.breaks_disk_of(node);
+        let is_fault = cause.may_be_disk && self.nemesis.breaks_disk_of(&self.nodes[node].name);
         let exit = Observation::Exit {
             is_restarted: false,
             node: self.nodes[node].name.clone(),
@@ -683,8 +641,10 @@ impl World {
             log_file: None,
         };
         self.record(exit.draft());
-        self.trace.record_mark(self.now_ns, node, "exits");
-        self.nemesis.note_exit(node, is_fault);
+        self.mark(node, "exits");
+        if is_fault {
+            self.nemesis.note_exit(&self.nodes[node].name);
+        }
         self.kill(node, None);
     }
 

@@ -184,14 +184,12 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
         for &operation in operations.iter().filter(is_seen) {
             let call = *by_members.entry(wire::members(&operation, include)).or_insert_with_key(
                 |members| {
-                    let members = members.clone();
-                    let was_accepted = AtomicBool::new(false);
                     calls.push(Call {
                         operation,
-                        members,
+                        members: members.clone(),
                         is_read_only: false,
                         partition: 0,
-                        was_accepted,
+                        was_accepted: AtomicBool::new(false),
                     });
                     calls.len() as u32 - 1
                 },
@@ -210,8 +208,6 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
         }
         let others = (1..rayon::current_num_threads().min(MAX_PROCESSES)).map(|_| None);
         let servers = std::iter::once(Some(first)).chain(others).map(Mutex::new).collect();
-        let has_branched = AtomicBool::new(false);
-        let stop = OnceLock::new();
         Ok(ProgramModel {
             program,
             budget,
@@ -219,8 +215,8 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
             call_of,
             partitions,
             servers,
-            has_branched,
-            stop,
+            has_branched: AtomicBool::new(false),
+            stop: OnceLock::new(),
         })
     }
 

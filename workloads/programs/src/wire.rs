@@ -207,11 +207,9 @@ pub(crate) fn expect_length<T>(
     responses: &[T],
     expected: usize,
 ) -> Result<(), Failure> {
-    match responses.len() {
-        length if length == expected => Ok(()),
-        length => {
-            Err(format!("`{name}` in its response has {length} elements instead of {expected}")
-                .into())
-        }
+    let length = responses.len();
+    if length == expected {
+        return Ok(());
     }
+    Err(format!("`{name}` in its response has {length} elements instead of {expected}").into())
 }

@@ -98,13 +98,11 @@ impl Program {
     /// # Errors
     /// Fails if the program does not provide `generate`.
     pub fn require_workload(&self) -> Result<(), ProgramError> {
-        let problem = || {
-            self.error(
-                "it does not define `generate`. See docs/workloads.md".to_owned().into(),
-                |_| None,
-            )
-        };
-        self.provides(Capability::Generate).then_some(()).ok_or_else(problem)
+        if self.provides(Capability::Generate) {
+            return Ok(());
+        }
+        let problem = "it does not define `generate`. See docs/workloads.md".to_owned();
+        Err(self.error(problem.into(), |_| None))
     }
 
     /// Starts the program as a workload. `abort` is called if the program or its set-up fails; the

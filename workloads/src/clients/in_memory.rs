@@ -2,7 +2,6 @@
 //! enabled. O(log keys) per operation.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -15,10 +14,11 @@ use crate::kafka::{FETCH, PRODUCE};
 use crate::lease::{self, LEASE_UNKNOWN, LeaseOp};
 use crate::lock::{HELD, LockOp, NOT_HOLDER};
 use crate::register::{PRECONDITION_FAILED, RegisterOp};
+use crate::shared::Shared;
 use crate::transactions::{Action, TransactionStep, completed, steps_of};
 use crate::watch::{self, WatchOp};
 use crate::write_skew::{NOT_EMPTY, row_of};
-use crate::{Client, ClientFactory, Op, OpenError, Outcome};
+use crate::{Client, ClientFactory, Op, OpenError, Outcome, UNSUPPORTED_OPERATION};
 
 /// A deliberate bug in the map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -36,7 +36,7 @@ pub enum Breakage {
 /// The map, which is also its own client. Clones share state. Locks never expire, and leases only
 /// in [`InMemory::perform_at`].
 #[derive(Clone, Debug)]
-pub struct InMemory(Arc<Mutex<State>>);
+pub struct InMemory(Shared<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -64,17 +64,17 @@ struct Lease {
 impl InMemory {
     /// Creates an empty map with the given bug.
     pub fn new(breakage: Breakage) -> InMemory {
-        InMemory(Arc::new(Mutex::new(State { breakage, ..State::default() })))
+        InMemory(Shared::new(State { breakage, ..State::default() }))
     }
 
     /// Returns the current value of `key`.
     pub fn get(&self, key: Option<&Value>) -> Value {
-        self.lock().current(&key.cloned())
+        self.0.lock().current(&key.cloned())
     }
 
     /// Ends the leases that have expired by the time `now_ns`, and executes `op`.
     pub fn perform_at(&self, now_ns: u64, op: &Op) -> Outcome {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.now_ns = now_ns;
         let State { leases, registers, .. } = &mut *state;
         leases.retain(|_, lease| {
@@ -90,7 +90,7 @@ impl InMemory {
 
     /// Executes `op` atomically.
     pub fn perform(&self, op: &Op) -> Outcome {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         if let Some(steps) = steps_of(op) {
             return state.transact(steps);
         }
@@ -103,8 +103,7 @@ impl InMemory {
             _ => {}
         }
         if let Some(lease_op) = LeaseOp::parse(op) {
-            let unknown = Outcome::Fail { error: Value::keyword(LEASE_UNKNOWN) };
-            return state.apply_to_lease(op, lease_op).map_or(unknown, Outcome::Ok);
+            return state.apply_to_lease(op, lease_op).map_or(fail(LEASE_UNKNOWN), Outcome::Ok);
         }
         if let Some(lock_op) = LockOp::parse(op) {
             return state.apply_to_lock(op, lock_op);
@@ -126,12 +125,8 @@ impl InMemory {
         }
         match RegisterOp::parse(op) {
             Some(register_op) => state.apply(op, register_op),
-            None => Outcome::Fail { error: Value::keyword("unsupported-operation") },
+            None => fail(UNSUPPORTED_OPERATION),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -172,7 +167,6 @@ impl State {
     }
 
     fn apply_to_lock(&mut self, op: &Op, lock_op: LockOp) -> Outcome {
-        let fail = |error: &str| Outcome::Fail { error: Value::keyword(error) };
         let holder = self.locks.get(&op.key).copied();
         let checks_preconditions = self.breakage != Breakage::SetsWithoutComparing;
         match lock_op {
@@ -213,7 +207,7 @@ impl State {
 
     fn write_if(&mut self, op: &Op, etag: &Value) -> Outcome {
         if self.current(&op.key) != *etag && self.breakage != Breakage::SetsWithoutComparing {
-            return Outcome::Fail { error: Value::keyword(PRECONDITION_FAILED) };
+            return fail(PRECONDITION_FAILED);
         }
         self.write(&op.key, op.value.clone());
         with_etag(op.value.clone())
@@ -265,7 +259,7 @@ impl State {
 
     fn insert(&mut self, op: &Op, row: i64) -> Outcome {
         if !self.read(&op.key).is_nil() && self.breakage != Breakage::SetsWithoutComparing {
-            return Outcome::Fail { error: Value::keyword(NOT_EMPTY) };
+            return fail(NOT_EMPTY);
         }
         self.write(&op.key, Value::Int(row));
         Outcome::Ok(op.value.clone())
@@ -318,7 +312,7 @@ impl State {
             RegisterOp::CompareAndSet { expected, new } => {
                 let now = self.current(key);
                 if now != expected && self.breakage != Breakage::SetsWithoutComparing {
-                    return Outcome::Fail { error: Value::keyword(PRECONDITION_FAILED) };
+                    return fail(PRECONDITION_FAILED);
                 }
                 self.write(key, new.clone());
                 Outcome::Ok(Value::vector(vec![expected, new]))
@@ -341,6 +335,10 @@ impl State {
         }
         Outcome::Ok(completed(steps, seen))
     }
+}
+
+fn fail(error: &str) -> Outcome {
+    Outcome::Fail { error: Value::keyword(error) }
 }
 
 /// Returns `ok` with `value` and its ETag. Written values are unique, so the value itself serves as

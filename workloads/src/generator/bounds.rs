@@ -1,21 +1,21 @@
 //! Combinators that stop a generator after a number of operations, a duration, a number of
-//! processes, or a success.
+//! processes, or a time without progress.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use labrys_history::{Event, EventKind, Process, shows_final_state};
+use labrys_history::{Event, Process, shows_final_state};
 
 use super::{Context, Generator, Invocation, Peek, Thread};
 
 /// Hooks that limit or delay an inner generator.
-pub(super) trait Bound: Send {
+pub(crate) trait Bound: Send {
     fn peek(&mut self, context: &Context<'_>, inner: &mut impl Generator) -> Peek;
     fn taken(&mut self, _: &Context<'_>, _: &Invocation) {}
     fn completed(&mut self, _: &Event) {}
 }
 
-pub(super) struct Bounded<G, B>(pub G, pub B);
+pub(crate) struct Bounded<G, B>(pub G, pub B);
 
 impl<G: Generator, B: Bound> Generator for Bounded<G, B> {
     fn peek(&mut self, context: &Context<'_>) -> Peek {
@@ -117,26 +117,6 @@ impl Bound for ProcessLimit {
             self.retired = retired;
         }
         if self.seen.len() > self.maximum { Peek::Exhausted } else { inner.peek(context) }
-    }
-}
-
-#[derive(Default)]
-pub(super) struct UntilOk {
-    in_flight: BTreeSet<Process>,
-    done: bool,
-}
-
-impl Bound for UntilOk {
-    fn peek(&mut self, context: &Context<'_>, inner: &mut impl Generator) -> Peek {
-        if self.done { Peek::Exhausted } else { inner.peek(context) }
-    }
-
-    fn taken(&mut self, _: &Context<'_>, taken: &Invocation) {
-        self.in_flight.insert(taken.process.clone());
-    }
-
-    fn completed(&mut self, event: &Event) {
-        self.done |= self.in_flight.remove(&event.process) && event.kind == EventKind::Ok;
     }
 }
 

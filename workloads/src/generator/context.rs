@@ -195,23 +195,6 @@ impl Threads {
         }
     }
 
-    /// Returns the thread of a current or retired process, or `None` for a named process other than
-    /// the nemesis.
-    pub fn thread_of(&self, process: &Process) -> Option<Thread> {
-        match process {
-            Process::Client(number) => {
-                let count = self.processes.len() as u64;
-                (count > 0).then(|| Thread::Client((number % count) as usize))
-            }
-            Process::Named(name) => (**name == *Process::NEMESIS).then_some(Thread::Nemesis(0)),
-        }
-    }
-
-    /// Returns the number of client threads.
-    pub fn client_count(&self) -> usize {
-        self.processes.len()
-    }
-
     /// Returns the number of retired processes.
     pub fn retired(&self) -> u64 {
         self.retired
@@ -253,9 +236,9 @@ impl<'a> Context<'a> {
     /// Returns whether any thread that is both in scope and in `set` is free.
     pub(crate) fn any_free_in(&self, set: &ThreadSet) -> bool {
         let free = &self.threads.free;
-        let words = self.scope.clients.iter().zip(&set.clients).zip(&free.clients);
+        let mut words = self.scope.clients.iter().zip(&set.clients).zip(&free.clients);
         self.scope.nemeses & set.nemeses & free.nemeses != 0
-            || words.into_iter().any(|((a, b), c)| a & b & c != 0)
+            || words.any(|((a, b), c)| a & b & c != 0)
     }
 
     /// Returns whether all threads in scope are free.
@@ -290,9 +273,16 @@ impl<'a> Context<'a> {
         self.threads.process(thread)
     }
 
-    /// Returns the thread that produced `event`.
+    /// Returns the thread that produced `event`, even if its process has been retired since.
+    /// Returns `None` for a named process other than the nemesis.
     pub fn thread_of(&self, event: &Event) -> Option<Thread> {
-        self.threads.thread_of(&event.process)
+        match &event.process {
+            Process::Client(number) => {
+                let count = self.threads.processes.len() as u64;
+                Some(Thread::Client(number.checked_rem(count)? as usize))
+            }
+            Process::Named(name) => (**name == *Process::NEMESIS).then_some(Thread::Nemesis(0)),
+        }
     }
 
     /// Narrows the scope to `set`. Random choices in the new context are independent of those in

@@ -5,12 +5,11 @@
 //! theorem 1), so keys can be checked separately. The threads are split into groups, and each group
 //! works on its own key for a while before it moves to the next.
 
-use std::sync::{Arc, Mutex, PoisonError};
-
 use labrys_history::{Event, Value};
 
 use super::choice::{Part, Split};
 use super::{BoxGenerator, Context, Generator, Invocation, Peek, Thread};
+use crate::shared::Shared;
 
 /// Splits the client threads into groups of `threads_per_key` (at least one). Each group runs the
 /// generator `make(key)` until that generator is exhausted, and then takes the next of `keys`. The
@@ -23,7 +22,7 @@ pub fn concurrent_keys(
     keys: impl IntoIterator<Item = Value, IntoIter: Send + 'static>,
     mut make: impl FnMut(&Value) -> BoxGenerator + Send + 'static,
 ) -> impl Generator {
-    let keys: Keys = Arc::new(Mutex::new(keys.into_iter().map(move |key| (make(&key), key))));
+    let keys = Keys::new(Box::new(keys.into_iter().map(move |key| (make(&key), key))));
     let mut all = Split::new(move |scope| {
         let threads: Vec<Thread> = scope.clients().map(Thread::Client).collect();
         let size = threads_per_key.max(1);
@@ -31,7 +30,7 @@ pub fn concurrent_keys(
         let end = |group: usize| if group + 1 < count { (group + 1) * size } else { threads.len() };
         let groups = (0..count.max(1)).map(|group| {
             let members = threads[group * size..end(group)].iter().copied().collect();
-            Part::of(members, Box::new(Group { keys: Arc::clone(&keys), current: None }))
+            Part::of(members, Box::new(Group { keys: keys.clone(), current: None }))
         });
         groups.filter(|group| !group.threads.is_empty()).collect()
     });
@@ -40,7 +39,7 @@ pub fn concurrent_keys(
 }
 
 /// The remaining keys with their generators, shared by all groups.
-type Keys = Arc<Mutex<dyn Iterator<Item = (BoxGenerator, Value)> + Send>>;
+type Keys = Shared<Box<dyn Iterator<Item = (BoxGenerator, Value)> + Send>>;
 
 /// A group of threads that works through keys one at a time.
 struct Group {
@@ -56,7 +55,7 @@ impl Generator for Group {
                 None | Some(Peek::Exhausted) => {}
                 Some(peeked) => return peeked,
             }
-            let next = self.keys.lock().unwrap_or_else(PoisonError::into_inner).next();
+            let next = self.keys.lock().next();
             if next.is_none() {
                 return Peek::Exhausted;
             }

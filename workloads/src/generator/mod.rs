@@ -37,19 +37,18 @@ use std::time::Duration;
 use labrys_history::{Event, Process};
 use labrys_seed::Seed;
 
+pub(crate) use bounds::{Bound, Bounded};
 pub use choice::{any, mix_weighted};
 pub use context::{Context, Thread, Threads};
 pub use independent::concurrent_keys;
 pub(crate) use operations::assign;
 pub use operations::{from_fn, from_iter, repeat};
-pub(crate) use order::Shared;
 pub use order::{cycle, phases};
 pub(crate) use retry::attempts;
 pub use retry::with_retries;
 pub use sequence::{Next, in_sequence};
 pub use threads::{clients, each_thread, nemesis, reserve};
 
-use self::bounds::Bounded;
 use self::context::ThreadSet;
 use crate::Op;
 
@@ -145,12 +144,6 @@ pub trait GeneratorExt: Generator + Sized + 'static {
         Bounded(self, bounds::ProcessLimit { maximum: processes, ..Default::default() })
     }
 
-    /// Stops once one of its operations completes as `ok`. Nemesis operations never complete as
-    /// `ok`. With several free threads, several attempts can be in flight.
-    fn until_ok(self) -> impl Generator + 'static {
-        Bounded(self, bounds::UntilOk::default())
-    }
-
     /// Stops once no operation has [shown the state of its key](labrys_history::shows_final_state)
     /// for `duration`. A slow system may thus take as long as it needs, provided that it makes
     /// progress.
@@ -176,7 +169,7 @@ pub trait GeneratorExt: Generator + Sized + 'static {
         self,
         belongs: impl Fn(Thread) -> bool + Send + 'static,
     ) -> impl Generator + 'static {
-        threads::OnThreads::new(self, belongs)
+        threads::OnThreads { inner: self, belongs, set: None }
     }
 }
 

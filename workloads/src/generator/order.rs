@@ -1,11 +1,11 @@
 //! Sequential composition of generators.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use labrys_history::Event;
 
 use super::{BoxGenerator, Context, Generator, Invocation, Peek};
+use crate::shared::Shared;
 
 /// Runs `children` in order. Each starts once its predecessor is exhausted *and* all threads in
 /// scope are free.
@@ -23,14 +23,12 @@ impl Generator for Phases {
     fn peek(&mut self, context: &Context<'_>) -> Peek {
         while let Some(child) = self.children.front_mut() {
             self.has_started = self.has_started || context.all_free();
-            match self.has_started.then(|| child.peek(context)) {
-                None => return Peek::Pending,
-                Some(Peek::Exhausted) => {
-                    self.children.pop_front();
-                    self.has_started = false;
-                }
-                Some(peeked) => return peeked,
+            let peeked = if self.has_started { child.peek(context) } else { Peek::Pending };
+            if peeked != Peek::Exhausted {
+                return peeked;
             }
+            self.children.pop_front();
+            self.has_started = false;
         }
         Peek::Exhausted
     }
@@ -66,17 +64,13 @@ impl<F: FnMut(u64) -> G + Send, G: Generator> Generator for Cycle<F, G> {
         if self.ended {
             return Peek::Exhausted;
         }
-        if let Some(current) = &mut self.current {
-            match current.peek(context) {
-                Peek::Exhausted => self.current = None,
-                peeked => return peeked,
-            }
+        match self.current.as_mut().map(|current| current.peek(context)) {
+            None | Some(Peek::Exhausted) => {}
+            Some(peeked) => return peeked,
         }
-        let mut fresh = (self.make)(self.round);
-        let peeked = fresh.peek(context);
+        let peeked = self.current.insert((self.make)(self.round)).peek(context);
         self.round += 1;
         self.ended = peeked == Peek::Exhausted;
-        self.current = Some(fresh);
         peeked
     }
 
@@ -92,20 +86,7 @@ impl<F: FnMut(u64) -> G + Send, G: Generator> Generator for Cycle<F, G> {
 }
 
 /// A generator that can be stopped and later resumed through a clone.
-#[derive(Clone)]
-pub(crate) struct Shared(Arc<Mutex<BoxGenerator>>);
-
-impl Shared {
-    pub fn new(generator: BoxGenerator) -> Shared {
-        Shared(Arc::new(Mutex::new(generator)))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BoxGenerator> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Generator for Shared {
+impl Generator for Shared<BoxGenerator> {
     fn peek(&mut self, context: &Context<'_>) -> Peek {
         self.lock().peek(context)
     }

@@ -16,17 +16,13 @@ pub fn nemesis(inner: impl Generator + 'static) -> impl Generator {
 }
 
 pub(super) struct OnThreads<G, F> {
-    inner: G,
-    belongs: F,
+    pub inner: G,
+    pub belongs: F,
     /// The threads for which `belongs` holds, computed on first use.
-    set: Option<ThreadSet>,
+    pub set: Option<ThreadSet>,
 }
 
 impl<G, F: Fn(Thread) -> bool> OnThreads<G, F> {
-    pub fn new(inner: G, belongs: F) -> Self {
-        OnThreads { inner, belongs, set: None }
-    }
-
     fn restricted<'a>(&mut self, context: &Context<'a>) -> Context<'a> {
         let all = context.threads().all();
         let set = self

@@ -75,13 +75,13 @@ pub(crate) fn generate() -> Op {
     Op::new("generate", Value::Nil)
 }
 
-pub(crate) fn add(number: i64) -> Op {
+fn add(number: i64) -> Op {
     Op::new("add", Value::Int(number))
 }
 
 /// Returns an increment by 1. With mixed amounts, the checker would have to solve a subset-sum
 /// problem to explain a total.
-pub(crate) fn increment(_: i64) -> Op {
+fn increment(_: i64) -> Op {
     Op::new("increment", Value::Int(1))
 }
 
@@ -93,19 +93,21 @@ pub(super) const ADD: Update = Update::Add(|key, number| add(number).on_key(key)
 pub(super) const INCREMENT: Update = Update::Add(|key, number| increment(number).on_key(key));
 pub(super) const ENQUEUE: Update = Update::Add(|key, number| enqueue(number).on_key(key));
 
+pub(super) fn on_set(_: &Value, seed: Seed, _: Round) -> BoxGenerator {
+    mix(seed, (1, read_set()), add)
+}
+
+pub(super) fn on_counter(_: &Value, seed: Seed, _: Round) -> BoxGenerator {
+    mix(seed, (1, read_counter()), increment)
+}
+
 pub(crate) fn set(options: &WorkloadOptions) -> Workload {
-    options
-        .per_key_workload(SET, |_, seed, _| mix(seed, (1, read_set()), add), |_| read_set())
-        .updating_old_keys(options, ADD)
+    options.per_key_workload(SET, on_set, |_| read_set()).updating_old_keys(options, ADD)
 }
 
 pub(crate) fn counter(options: &WorkloadOptions) -> Workload {
     options
-        .per_key_workload(
-            COUNTER,
-            |_, seed, _| mix(seed, (1, read_counter()), increment),
-            |_| read_counter(),
-        )
+        .per_key_workload(COUNTER, on_counter, |_| read_counter())
         .updating_old_keys(options, INCREMENT)
 }
 

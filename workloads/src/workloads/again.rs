@@ -2,26 +2,21 @@
 //! operation has succeeded.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use labrys_history::{Event, Value, operation_kind};
 
 use crate::UNSUPPORTED_OPERATION;
-use crate::generator::{BoxGenerator, Context, Generator, Invocation, Peek};
+use crate::generator::{Bound, Context, Generator, Invocation, Peek};
+use crate::shared::Shared;
 
 /// Number of operations after which a kind that has not come up is no longer waited for. A kind
 /// that makes up 2 % of a workload is missed once in 24,000 runs.
 const OPERATIONS_FOR_RARE_KINDS: u64 = 500;
 
 /// The [kinds](operation_kind) of operation that the main phase has tried. Clones share them.
-#[derive(Clone, Default)]
-pub(super) struct Kinds(Arc<Mutex<BTreeSet<String>>>);
+pub(super) type Kinds = Shared<BTreeSet<String>>;
 
 impl Kinds {
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn record(&self, event: &Event) {
         let kind = operation_kind(&event.f, &event.value);
         let mut kinds = self.lock();
@@ -34,7 +29,6 @@ impl Kinds {
 /// Runs a generator until each kind of operation that it has produced, or that the main phase has,
 /// has succeeded.
 pub(super) struct Again {
-    inner: BoxGenerator,
     is_success: fn(&Event) -> bool,
     of_main_phase: Kinds,
     tried: BTreeSet<String>,
@@ -43,9 +37,8 @@ pub(super) struct Again {
 }
 
 impl Again {
-    pub fn new(inner: BoxGenerator, of_main_phase: Kinds, is_success: fn(&Event) -> bool) -> Again {
+    pub fn new(of_main_phase: Kinds, is_success: fn(&Event) -> bool) -> Again {
         Again {
-            inner,
             is_success,
             of_main_phase,
             tried: BTreeSet::new(),
@@ -55,31 +48,28 @@ impl Again {
     }
 }
 
-impl Generator for Again {
-    fn peek(&mut self, context: &Context<'_>) -> Peek {
+impl Bound for Again {
+    fn peek(&mut self, context: &Context<'_>, inner: &mut impl Generator) -> Peek {
         let has_tried_enough = self.taken >= OPERATIONS_FOR_RARE_KINDS
             || self.of_main_phase.lock().is_subset(&self.tried);
         if has_tried_enough && self.tried.is_subset(&self.succeeded) {
             Peek::Exhausted
         } else {
-            self.inner.peek(context)
+            inner.peek(context)
         }
     }
 
-    fn take(&mut self, context: &Context<'_>) -> Invocation {
-        let invocation = self.inner.take(context);
+    fn taken(&mut self, _: &Context<'_>, invocation: &Invocation) {
         self.tried.insert(operation_kind(&invocation.op.f, &invocation.op.value).to_owned());
         self.taken += 1;
-        invocation
     }
 
-    fn update(&mut self, context: &Context<'_>, event: &Event) {
+    fn completed(&mut self, event: &Event) {
         // An operation that the clients lack is not waited for.
         if (self.is_success)(event)
             || event.error().and_then(Value::as_text) == Some(UNSUPPORTED_OPERATION)
         {
             self.succeeded.insert(operation_kind(&event.f, &event.value).to_owned());
         }
-        self.inner.update(context, event);
     }
 }

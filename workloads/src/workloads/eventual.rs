@@ -15,8 +15,8 @@
 //! one missing element, and these queues have no such dequeues from the main phase.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use labrys_history::{Event, EventKind, Value};
@@ -29,22 +29,18 @@ use crate::generator::{
     BoxGenerator, GeneratorExt, Next, Thread, cycle, each_thread, from_iter, in_sequence, phases,
     with_retries,
 };
+use crate::shared::Shared;
 
 /// The field that marks an operation in the second part of the final phase.
 const FINAL: &str = "final";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) fn set(options: &WorkloadOptions) -> Workload {
-    let operations =
-        |_: &Value, seed, _| additions::mix(seed, (1, additions::read_set()), additions::add);
-    build(SET, additions::read_set(), additions::ADD, operations, options)
+    build(SET, additions::read_set(), additions::ADD, additions::on_set, options)
 }
 
 pub(crate) fn counter(options: &WorkloadOptions) -> Workload {
-    let operations = |_: &Value, seed, _| {
-        additions::mix(seed, (1, additions::read_counter()), additions::increment)
-    };
-    build(COUNTER, additions::read_counter(), additions::INCREMENT, operations, options)
+    build(COUNTER, additions::read_counter(), additions::INCREMENT, additions::on_counter, options)
 }
 
 pub(crate) fn queue(options: &WorkloadOptions) -> Workload {
@@ -73,7 +69,7 @@ fn build(
         nodes,
         groups: options.concurrency / nodes,
         recovery_ns: options.recovery_ms.saturating_mul(1_000_000),
-        known: Arc::default(),
+        learned: Shared::default(),
     };
     let Workload { generator, again, old_keys, final_generator } = options
         .workload(options.on_keys(name, &keys, operations), last.clone().generator())
@@ -141,7 +137,7 @@ impl Known {
 }
 
 #[derive(Default)]
-struct Shared {
+struct Learned {
     by_key: BTreeMap<i64, Known>,
     /// When the final phase stops waiting for the system to converge. Set by its first operation.
     /// The wait restarts whenever an acknowledged element is dequeued for the first time, so that
@@ -160,24 +156,20 @@ struct FinalPhase {
     nodes: usize,
     groups: usize,
     recovery_ns: u64,
-    known: Arc<Mutex<Shared>>,
+    learned: Shared<Learned>,
 }
 
 impl FinalPhase {
-    fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn record(&self, event: &Event) {
-        let mut shared = self.lock();
-        let known = shared
+        let mut learned = self.learned.lock();
+        let known = learned
             .by_key
             .entry(event.key.as_ref().and_then(Value::as_int).unwrap_or(0))
             .or_default();
         let queued = known.queued.len();
         known.record(event);
         if known.queued.len() < queued {
-            shared.deadline_ns = None;
+            learned.deadline_ns = None;
         }
     }
 
@@ -186,8 +178,8 @@ impl FinalPhase {
         let mut last_progress = None;
         let rounds = cycle(move |_| {
             let (progress, is_overdue) = {
-                let shared = this.lock();
-                (shared.by_key.values().map(Known::progress).sum::<i128>(), shared.is_overdue)
+                let learned = this.learned.lock();
+                (learned.by_key.values().map(Known::progress).sum::<i128>(), learned.is_overdue)
             };
             let is_settled = last_progress.replace(progress) == Some(progress);
             if is_settled || is_overdue {
@@ -215,12 +207,12 @@ impl FinalPhase {
 
     fn settle(self, mut keys: Vec<i64>) -> BoxGenerator {
         let next = move |now_ns: u64, previous: Option<&Event>| {
-            let mut shared = self.lock();
-            shared.is_overdue |= now_ns
-                >= *shared.deadline_ns.get_or_insert(now_ns.saturating_add(self.recovery_ns));
+            let mut learned = self.learned.lock();
+            learned.is_overdue |= now_ns
+                >= *learned.deadline_ns.get_or_insert(now_ns.saturating_add(self.recovery_ns));
             if let Some((event, key)) = previous.zip(keys.last()) {
                 let is_ok = event.kind == EventKind::Ok;
-                if is_ok && shared.by_key.entry(*key).or_default().is_caught_up(event) {
+                if is_ok && learned.by_key.entry(*key).or_default().is_caught_up(event) {
                     keys.pop();
                 } else if !(is_ok && *event.f == *DEQUEUE && !event.value.is_nil()) {
                     // Try the other keys meanwhile.
@@ -229,7 +221,7 @@ impl FinalPhase {
                 }
             }
             match keys.last() {
-                Some(&key) if !shared.is_overdue => {
+                Some(&key) if !learned.is_overdue => {
                     Next::Run(self.read.clone().on_key(Value::Int(key)))
                 }
                 _ => Next::Done,

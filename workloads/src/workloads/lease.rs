@@ -324,13 +324,9 @@ impl Generator for Lifecycle {
     }
 
     fn update(&mut self, context: &Context<'_>, event: &Event) {
-        match &self.in_flight {
-            Some((process, invoked_ns)) if *process == event.process => {
-                let invoked_ns = *invoked_ns;
-                self.in_flight = None;
-                self.advance(context.time_ns, invoked_ns, event);
-            }
-            _ => {
+        match self.in_flight.take_if(|(process, _)| *process == event.process) {
+            Some((_, invoked_ns)) => self.advance(context.time_ns, invoked_ns, event),
+            None => {
                 let found_nothing = event.kind == EventKind::Ok && event.value.is_nil();
                 self.nil_reads += u32::from(self.step == HolderAction::Watch && found_nothing);
             }

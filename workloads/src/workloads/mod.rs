@@ -34,9 +34,10 @@ use self::again::{Again, Kinds};
 use self::old_keys::Update;
 use crate::Op;
 use crate::generator::{
-    BoxGenerator, GeneratorExt, Shared, clients as on_clients, concurrent_keys, from_iter,
+    Bounded, BoxGenerator, GeneratorExt, clients as on_clients, concurrent_keys, from_iter,
     with_retries,
 };
+use crate::shared::Shared;
 
 /// All workloads.
 pub const WORKLOADS: &[WorkloadEntry] = &[
@@ -352,7 +353,7 @@ impl WorkloadOptions {
         let main = paced(Round::Main, self.rate_per_second)
             .time_limit(Duration::from_millis(self.time_limit_ms));
         let rate = self.rate_per_second.unwrap_or(f64::MAX).clamp(AGAIN_RATES.0, AGAIN_RATES.1);
-        let again = Again::new(paced(Round::Again, Some(rate)), kinds.clone(), is_success);
+        let again = Bounded(paced(Round::Again, Some(rate)), Again::new(kinds.clone(), is_success));
         Workload {
             generator: on_clients(main.inspect(move |event| kinds.record(event))).boxed(),
             again: on_clients(again.time_limit(self.recovery())).boxed(),

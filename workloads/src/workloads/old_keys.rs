@@ -2,7 +2,6 @@
 //! can work on fresh keys, and yet have lost the ability to change the old ones.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use labrys_history::{Event, EventKind, Value, is_answer, operation_kind};
 
@@ -10,6 +9,7 @@ use super::transactions::steps_in;
 use super::{Workload, WorkloadOptions};
 use crate::Op;
 use crate::generator::{BoxGenerator, GeneratorExt, attempts, clients, phases};
+use crate::shared::Shared;
 
 /// The first number that an update gets. No main phase writes so many values to one key, and it
 /// still fits into 32 bits.
@@ -34,14 +34,7 @@ struct Seen {
     working: BTreeSet<String>,
 }
 
-#[derive(Clone, Default)]
-struct OldKeys(Arc<Mutex<Seen>>);
-
-impl OldKeys {
-    fn lock(&self) -> MutexGuard<'_, Seen> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
+impl Shared<Seen> {
     /// Tries `make` on each key for which it returns an operation, until the system answers. Skips
     /// operations that do not even work on fresh keys: the clients lack them, or the run has
     /// already waited for them in vain.
@@ -83,7 +76,7 @@ impl Workload {
         options: &WorkloadOptions,
         update: Update,
     ) -> Workload {
-        let old = OldKeys::default();
+        let old = Shared::new(Seen::default());
         let in_main = old.clone();
         let in_again = old.clone();
         let in_reads = old.clone();

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use labrys_history::{Event, EventKind, Value, is_answer};
 
 use super::WorkloadOptions;
+use super::old_keys::keys_of;
 use crate::Op;
 use crate::generator::{BoxGenerator, Context, Generator, GeneratorExt, Invocation, Peek};
 
@@ -13,31 +14,32 @@ use crate::generator::{BoxGenerator, Context, Generator, GeneratorExt, Invocatio
 /// count as unavailable.
 const FAILURES_OF_AN_OUTAGE: u32 = 3;
 
-/// How a workload's operations name their keys.
-#[derive(Clone, Copy)]
-pub(crate) struct Keys {
-    /// Returns the keys of a completion.
-    pub of_event: fn(&Event) -> Vec<Value>,
-    /// Turns an operation's writes of the keys that a predicate accepts into reads.
-    pub read_instead: fn(Op, &dyn Fn(&Value) -> bool) -> Op,
-}
+/// Turns an operation's writes into reads, except on the given keys.
+pub(crate) type ReadInstead = fn(Op, &BTreeSet<Value>) -> Op;
 
 /// Returns `inner`, but after an outage no key is overwritten until an operation on it has
 /// succeeded.
-pub(crate) fn reading_after_outages(inner: BoxGenerator, keys: Keys) -> BoxGenerator {
-    ReadAfterOutage { inner, keys, failures: 0, seen_since: None }.boxed()
+pub(crate) fn reading_after_outages(
+    inner: BoxGenerator,
+    read_instead: ReadInstead,
+) -> BoxGenerator {
+    ReadAfterOutage { inner, read_instead, failures: 0, seen_since: None }.boxed()
 }
 
 impl WorkloadOptions {
     /// Applies [`reading_after_outages`] if the options ask for it.
-    pub(crate) fn mind_outages(&self, inner: BoxGenerator, keys: Keys) -> BoxGenerator {
-        if self.reads_after_outages { reading_after_outages(inner, keys) } else { inner }
+    pub(crate) fn mind_outages(
+        &self,
+        inner: BoxGenerator,
+        read_instead: ReadInstead,
+    ) -> BoxGenerator {
+        if self.reads_after_outages { reading_after_outages(inner, read_instead) } else { inner }
     }
 }
 
 struct ReadAfterOutage {
     inner: BoxGenerator,
-    keys: Keys,
+    read_instead: ReadInstead,
     failures: u32,
     /// The keys on which an operation has succeeded since the last outage; `None` before the first.
     seen_since: Option<BTreeSet<Value>>,
@@ -51,17 +53,14 @@ impl Generator for ReadAfterOutage {
     fn take(&mut self, context: &Context<'_>) -> Invocation {
         let invocation = self.inner.take(context);
         let Some(seen) = &self.seen_since else { return invocation };
-        Invocation {
-            op: (self.keys.read_instead)(invocation.op, &|key| !seen.contains(key)),
-            ..invocation
-        }
+        Invocation { op: (self.read_instead)(invocation.op, seen), ..invocation }
     }
 
     fn update(&mut self, context: &Context<'_>, event: &Event) {
         if event.kind == EventKind::Ok {
             self.failures = 0;
             if let Some(seen) = &mut self.seen_since {
-                seen.extend((self.keys.of_event)(event));
+                seen.extend(keys_of(event));
             }
         } else if !is_answer(event.kind, event.error()) {
             self.failures = self.failures.saturating_add(1);

@@ -18,13 +18,13 @@
 //! Keys are numbered in order of use. Each key has its own random stream, so its operations depend
 //! only on its own completions.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use labrys_history::Value;
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
 
-use super::outages::{Keys, reading_after_outages};
+use super::outages::reading_after_outages;
 use super::{Round, Update, Workload, WorkloadOptions, WrittenValues};
 use crate::Op;
 use crate::generator::{BoxGenerator, GeneratorExt, from_fn, mix_weighted, repeat, reserve};
@@ -77,7 +77,7 @@ pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let on_key = move |_: &Value, seed: Seed, round: Round| {
         let inner = operations(readers(round), updates(), seed);
         if reads_after_outages && round == Round::Main {
-            reading_after_outages(inner, ONE_KEY)
+            reading_after_outages(inner, read_instead)
         } else {
             inner
         }
@@ -94,13 +94,10 @@ pub(crate) fn read() -> Op {
     Op::new("read", Value::Nil)
 }
 
-/// Each key has a generator of its own, to which all keys look the same.
-const ONE_KEY: Keys = Keys {
-    of_event: |_| vec![Value::Nil],
-    read_instead: |op, is_unseen| {
-        if &*op.f == "write" && is_unseen(&Value::Nil) { read() } else { op }
-    },
-};
+/// Each key has a generator of its own, so `seen` has that key or none.
+fn read_instead(op: Op, seen: &BTreeSet<Value>) -> Op {
+    if &*op.f == "write" && seen.is_empty() { read() } else { op }
+}
 
 /// Returns an endless generator for one key.
 fn operations(readers: usize, mut updates: Updates, seed: Seed) -> BoxGenerator {

@@ -11,10 +11,12 @@
 //! Checked against the guarantee given by `--consistency`; see Terry et al., "Session guarantees
 //! for weakly consistent replicated data", PDIS 1994.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 
-use super::outages::Keys;
+use labrys_history::Value;
+
 use super::{Workload, WorkloadOptions};
 use crate::Op;
 use crate::generator::{GeneratorExt, from_fn};
@@ -24,13 +26,12 @@ use crate::transactions::{Action, SharedKeys, TransactionStep};
 /// The workload's name.
 pub const NAME: &str = "sessions";
 
-const KEYS: Keys = Keys {
-    of_event: |event| event.key.iter().cloned().collect(),
-    read_instead: |op, is_unseen| match &op.key {
-        Some(key) if is_unseen(key) => read().on_key(key.clone()),
+fn read_instead(op: Op, seen: &BTreeSet<Value>) -> Op {
+    match &op.key {
+        Some(key) if !seen.contains(key) => read().on_key(key.clone()),
         _ => op,
-    },
-};
+    }
+}
 
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let used = Arc::new(AtomicI64::new(0));
@@ -38,7 +39,7 @@ pub(crate) fn build(options: &WorkloadOptions) -> Workload {
         let mut keys = SharedKeys::new(Action::Write, options, Arc::clone(&used));
         let operations =
             from_fn(options.seed.fork(NAME), move |rng| operation(keys.step(false, rng)));
-        options.mind_outages(operations.boxed(), KEYS)
+        options.mind_outages(operations.boxed(), read_instead)
     };
     options
         .workload(generator, options.final_reads(&used, |_| read()))

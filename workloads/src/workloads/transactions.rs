@@ -17,6 +17,7 @@
 //! Values are unique per key, so a read identifies the transactions that it observed (Kingsbury and
 //! Alvaro, "Elle: inferring isolation anomalies from experimental observations", VLDB 2020).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -24,7 +25,6 @@ use labrys_history::Value;
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use super::outages::Keys;
 use super::{Update, Workload, WorkloadOptions, used_keys};
 use crate::Op;
 use crate::generator::{GeneratorExt, from_fn, with_retries};
@@ -142,27 +142,22 @@ fn one_step(action: Action, key: Value, number: i64) -> Op {
 }
 
 /// An append hides nothing, because the next read shows the whole list.
-const KEYS: Keys = Keys {
-    of_event: |event| steps_in(&event.value).into_iter().flatten().map(|step| step.key).collect(),
-    read_instead: |op, is_unseen| {
-        let Some(steps) = steps_of(&op) else { return op };
-        let harmless = |step: TransactionStep| {
-            if step.action == Action::Write && is_unseen(&step.key) {
-                TransactionStep::read(step.key)
-            } else {
-                step
-            }
-        };
-        transaction(&steps.into_iter().map(harmless).collect::<Vec<_>>())
-    },
-};
+fn read_instead(op: Op, seen: &BTreeSet<Value>) -> Op {
+    let Some(mut steps) = steps_of(&op) else { return op };
+    for step in &mut steps {
+        if step.action == Action::Write && !seen.contains(&step.key) {
+            *step = TransactionStep::read(step.key.clone());
+        }
+    }
+    transaction(&steps)
+}
 
 fn build(name: &str, write: Action, options: &WorkloadOptions) -> Workload {
     let used = Arc::new(AtomicI64::new(0));
     let generator = |_| {
         let mut keys = SharedKeys::new(write, options, Arc::clone(&used));
         let transactions = from_fn(options.seed.fork(name), move |rng| keys.next_transaction(rng));
-        options.mind_outages(transactions.boxed(), KEYS)
+        options.mind_outages(transactions.boxed(), read_instead)
     };
     options.workload(
         generator,

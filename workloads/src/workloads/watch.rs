@@ -20,7 +20,6 @@
 //! are delivered.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use labrys_history::{Event, EventKind, Value};
 use labrys_seed::{Rng, Seed};
@@ -29,6 +28,7 @@ use rand::Rng as _;
 use super::{Update, Workload, WorkloadOptions};
 use crate::Op;
 use crate::generator::{Context, Generator, GeneratorExt, Invocation, assign};
+use crate::shared::Shared;
 
 /// The workload's name.
 pub const NAME: &str = "watch";
@@ -79,11 +79,21 @@ pub fn delivered(known: u64, changes: impl IntoIterator<Item = (Value, Value)>) 
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let latest = Latest::default();
     let watchers_latest = latest.clone();
-    let watchers = move |key: &Value, seed, _| {
-        Watchers::new(key.clone(), seed, watchers_latest.clone()).boxed()
+    let watchers = move |key: &Value, seed: Seed, _| {
+        Watchers {
+            key: key.clone(),
+            rng: seed.rng(),
+            sent: 0,
+            known: 0,
+            cursors: vec![Value::Nil],
+            latest: watchers_latest.clone(),
+        }
+        .boxed()
     };
+    let last =
+        move |key: &Value| Op::new("poll", latest.lock().get(key).cloned().unwrap_or_default());
     options
-        .per_key_workload(NAME, watchers, move |key| Op::new("poll", latest.of(key)))
+        .per_key_workload(NAME, watchers, last)
         .updating_old_keys(options, Update::Add(|key, number| send(number).on_key(key)))
 }
 
@@ -94,18 +104,7 @@ fn send(number: i64) -> Op {
 }
 
 /// The newest cursor of each key.
-#[derive(Clone, Default)]
-struct Latest(Arc<Mutex<BTreeMap<Value, Value>>>);
-
-impl Latest {
-    fn of(&self, key: &Value) -> Value {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned().unwrap_or_default()
-    }
-
-    fn set(&self, key: &Value, cursor: Value) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), cursor);
-    }
-}
+type Latest = Shared<BTreeMap<Value, Value>>;
 
 /// Generator for the writers and watchers of one key.
 struct Watchers {
@@ -120,10 +119,6 @@ struct Watchers {
 }
 
 impl Watchers {
-    fn new(key: Value, seed: Seed, latest: Latest) -> Watchers {
-        Watchers { key, rng: seed.rng(), sent: 0, known: 0, cursors: vec![Value::Nil], latest }
-    }
-
     fn next_op(&mut self) -> Op {
         if self.rng.random() {
             self.sent += 1;
@@ -151,7 +146,7 @@ impl Generator for Watchers {
         if *n >= self.known {
             self.known = n.saturating_add(1);
             let cursor = Value::vector(vec![Value::Int(self.known), position.clone()]);
-            self.latest.set(&self.key, cursor.clone());
+            self.latest.lock().insert(self.key.clone(), cursor.clone());
             self.cursors.push(cursor);
             if self.cursors.len() > RECENT_CURSORS {
                 self.cursors.remove(0);

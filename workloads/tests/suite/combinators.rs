@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use labrys_history::{EventKind, Value};
+use labrys_history::Value;
 use labrys_seed::Seed;
 use labrys_workloads::Op;
 use labrys_workloads::generator::{
@@ -11,9 +11,7 @@ use labrys_workloads::generator::{
 use labrys_workloads::testing::{End, Reply, Simulation};
 use rand::Rng as _;
 
-use crate::support::{
-    MILLISECOND_NS, count, forever, functions, numbered, ok_at_the_third_attempt, times_ms,
-};
+use crate::support::{MILLISECOND_NS, count, forever, functions, numbered, times_ms};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 
@@ -124,25 +122,6 @@ fn a_cycle_starts_again_and_ends_at_the_first_empty_round() {
     let values: Vec<&Value> = simulated.invocations().map(|event| &event.value).collect();
     assert_eq!(values, [&Value::Int(0), &Value::Int(1), &Value::Int(0), &Value::Int(1)]);
     assert_eq!(simulated.end, End::Exhausted);
-}
-
-#[test]
-fn until_ok_retries_until_one_of_its_own_operations_succeeds() {
-    let simulated = Simulation::new(1)
-        .reply(ok_at_the_third_attempt())
-        .run(clients(forever("read").until_ok()));
-    let kinds: Vec<EventKind> = simulated.events.iter().map(|event| event.kind).collect();
-    use EventKind::{Fail, Info, Invoke, Ok};
-    assert_eq!(kinds, [Invoke, Fail, Invoke, Info, Invoke, Ok]);
-
-    let trying = forever("try").until_ok().limit(2).boxed();
-    let simulated = Simulation::new(2)
-        .reply(|invocation| match &*invocation.op.f {
-            "try" => Reply::fail(10),
-            _ => Reply::ok(&invocation.op, 1),
-        })
-        .run(any(vec![numbered("other", 5), trying]));
-    assert_eq!((count(&simulated, "try"), count(&simulated, "other")), (2, 5));
 }
 
 #[test]

@@ -67,7 +67,7 @@ fn arbitrary(seed: Seed, depth: u32) -> BoxGenerator {
             };
             clients(concurrent_keys(2, keys, on_key)).boxed()
         }
-        6 => child("a").until_ok().limit(10).boxed(),
+        6 => child("a").limit(10).boxed(),
         7 => any(vec![clients(child("a")).boxed(), nemesis(child("b")).boxed()]).boxed(),
         8 => cycle(move |round| arbitrary(seed.fork_index(round), depth - 1)).limit(50).boxed(),
         _ => child("a").process_limit(9).boxed(),

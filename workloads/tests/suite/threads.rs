@@ -174,10 +174,10 @@ fn a_group_takes_keys_in_order_and_skips_empty_ones() {
 #[test]
 fn a_late_completion_of_the_previous_key_does_not_count_for_the_next() {
     // Key 0 is exhausted after two invocations. They succeed after the group has moved on to key 1,
-    // and must not count as a success on key 1.
+    // and must not reach its generator.
     let generator = concurrent_keys(usize::MAX, keys(2), |key| match key.as_int() {
         Some(0) => forever("read").limit(2).boxed(),
-        _ => forever("read").until_ok().limit(3).boxed(),
+        _ => forever("read").limit(3).inspect(|event| assert_eq!(key_of(event), 1)).boxed(),
     });
     let simulated = Simulation::new(3)
         .reply(|invocation| match invocation.op.key {

@@ -39,8 +39,8 @@ pub(crate) fn commands(options: &CheckOptions) -> anyhow::Result<Vec<String>> {
 /// `before`, which had a smaller history.
 pub(crate) fn run(options: &CheckOptions, row: &Row, before: &[Run]) -> anyhow::Result<Vec<Run>> {
     let directory = tempfile::tempdir().context("a directory for histories")?;
-    let format = options.against_format.name().to_owned();
-    let file = directory.path().join(format!("history.{format}"));
+    let format = options.against_format;
+    let file = directory.path().join(format!("history.{}", format.name()));
     let write = Job::Write { row: *row, seed: options.seed, format, file: file.clone() };
     jobs::execute::<()>(&write, Duration::MAX)?
         .with_context(|| format!("writing the history {row}"))?;

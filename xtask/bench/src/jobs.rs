@@ -12,6 +12,7 @@ use anyhow::{Context, bail};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use serde::de::DeserializeOwned;
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use crate::row_process::{Job, Reply};
 
@@ -44,9 +45,7 @@ pub(crate) enum Ended {
 /// Makes [`execute`] fail on SIGINT, SIGTERM or SIGHUP. On a second signal this process exits at
 /// once. That closes the children's standard input, so they exit too. Call it only once.
 pub(crate) fn handle_signals() -> anyhow::Result<()> {
-    for signal in
-        [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP]
-    {
+    for signal in [SIGINT, SIGTERM, SIGHUP] {
         signal_hook::flag::register_conditional_shutdown(
             signal,
             INTERRUPTED,

@@ -36,14 +36,6 @@ pub(crate) struct Measurement {
 }
 
 impl Measurement {
-    fn without_verdict(
-        row: &Row,
-        validity: Option<Validity>,
-        note: impl Into<String>,
-    ) -> Measurement {
-        Measurement { row: *row, validity, note: note.into(), checked: None, against: Vec::new() }
-    }
-
     /// Returns whether the verdict is wrong: valid for a history with a planted violation, or
     /// invalid for a history without one.
     pub fn is_wrong(&self) -> bool {
@@ -64,9 +56,8 @@ impl Measurement {
     /// Returns whether `bound` was met. `None` if the row was not measured, or if a test of the
     /// memory limit hit `time_limit` first.
     pub fn meets(&self, bound: &Bound, time_limit: Duration) -> Option<bool> {
-        self.validity?;
+        let is_unknown = self.validity?.is_unknown();
         let Some(checked) = &self.checked else { return Some(false) };
-        let is_unknown = self.validity.is_some_and(Validity::is_unknown);
         Some(match *bound {
             Bound::Decided { milliseconds, megabytes } => {
                 let is_small =
@@ -156,38 +147,21 @@ impl Session<'_> {
         &self,
         row: &Row,
         time_limit: Duration,
-        memory_bytes: usize,
+        memory_limit_bytes: usize,
     ) -> anyhow::Result<Measurement> {
-        let job = Job::Check {
-            row: *row,
-            seed: self.options.seed,
-            time_limit,
-            memory_limit_bytes: memory_bytes,
-        };
+        let job = Job::Check { row: *row, seed: self.options.seed, time_limit, memory_limit_bytes };
         // The check enforces its own time limit; this is a backstop.
         let kill_after = time_limit * 3 / 2 + Duration::from_secs(5);
-        Ok(match jobs::execute::<Checked>(&job, kill_after)? {
+        let (validity, note, checked) = match jobs::execute::<Checked>(&job, kill_after)? {
             Ok(checked) => {
-                let validity = Some(checked.validity);
                 let is_unknown = checked.validity.is_unknown();
                 let note = if is_unknown { checked.reason.clone() } else { String::new() };
-                Measurement {
-                    row: *row,
-                    validity,
-                    note,
-                    checked: Some(checked),
-                    against: Vec::new(),
-                }
+                (Some(checked.validity), note, Some(checked))
             }
-            Err(failed @ Ended::Failed(_)) => {
-                Measurement::without_verdict(row, None, failed.to_string())
-            }
-            Err(ended) => Measurement::without_verdict(
-                row,
-                Some(Validity::Unknown(UnknownKind::Limit)),
-                ended.to_string(),
-            ),
-        })
+            Err(failed @ Ended::Failed(_)) => (None, failed.to_string(), None),
+            Err(ended) => (Some(Validity::Unknown(UnknownKind::Limit)), ended.to_string(), None),
+        };
+        Ok(Measurement { row: *row, validity, note, checked, against: Vec::new() })
     }
 
     pub fn print_heading(&mut self, title: &str, last_column: &str) {
@@ -197,9 +171,7 @@ impl Session<'_> {
 
     /// Prints a row, and below it a line for each `--against` command. Records a wrong verdict.
     fn print(&mut self, measurement: &Measurement, last_column: String) {
-        let mut cells = vec![
-            measurement.validity.map_or("-".to_owned(), |validity| validity.name().to_owned()),
-        ];
+        let mut cells = vec![measurement.validity.map_or("-", Validity::name).to_owned()];
         if let Some(checked) = &measurement.checked {
             cells.extend(cost_cells(
                 checked.milliseconds,
@@ -322,8 +294,9 @@ mod tests {
             let kept = measured(row, validity, milliseconds, megabytes).meets(&bound, LONG);
             assert_eq!(kept, expected, "{bound}: {validity:?}, {milliseconds} ms, {megabytes} MB");
         }
-        assert_eq!(Measurement::without_verdict(&row, None, "skipped").meets(&decided, LONG), None);
-        let killed = Measurement::without_verdict(&row, Some(unknown), "killed");
+        let killed = Measurement { checked: None, ..measured(row, unknown, 0.0, 0) };
+        let skipped = Measurement { validity: None, ..killed.clone() };
+        assert_eq!(skipped.meets(&decided, LONG), None);
         assert_eq!(killed.meets(&decided, LONG), Some(false));
     }
 }

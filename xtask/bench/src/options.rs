@@ -124,7 +124,7 @@ pub fn run(options: &CheckOptions, to_stderr: bool) -> anyhow::Result<Option<Rep
         options.only.is_empty() || options.only.iter().any(|filter| row.matches(filter))
     });
     if series.is_empty() && targets.is_empty() && own_rows.is_empty() {
-        return Err(invalid("--only", "no row matches; --list shows their names".to_owned()).into());
+        return Err(invalid("--only", "no row matches; --list shows their names").into());
     }
     if options.list {
         let mut rows: Vec<rows::Row> = series.into_iter().flat_map(|series| series.rows).collect();

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_checker::{Budget, CheckSpec};
@@ -32,14 +32,14 @@ use crate::simulation::{self, Runs};
 /// A fast check is repeated for up to this long. The fastest round is reported, because noise only
 /// ever adds time.
 const REPEAT_FOR: Duration = Duration::from_millis(200);
-const ROUNDS_LIMIT: u32 = 20;
+const ROUNDS_LIMIT: usize = 20;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Job {
     /// Generate the history of a row and check it. Returns [`Checked`].
     Check { row: Row, seed: u64, time_limit: Duration, memory_limit_bytes: usize },
     /// Generate the history of a row and write it to a file. Returns `()`.
-    Write { row: Row, seed: u64, format: String, file: PathBuf },
+    Write { row: Row, seed: u64, format: Format, file: PathBuf },
     /// Check a file with a user's model in Rust. Returns [`own::Cell`].
     CheckOwn { kind: own::Kind, file: PathBuf, limit_seconds: u64 },
     /// Simulate the store. Returns [`simulation::Cost`].
@@ -84,7 +84,7 @@ pub(crate) struct Checked {
     /// CPU time of the fastest round, summed over all threads. Unlike wall-clock time, it hardly
     /// depends on the machine's load.
     pub cpu_milliseconds: f64,
-    pub rounds: u32,
+    pub rounds: usize,
     /// Resident memory before the first round: the program and the history.
     pub loaded_bytes: u64,
     /// Peak resident memory since the first round began.
@@ -122,8 +122,6 @@ fn execute(job: Job) -> anyhow::Result<Value> {
         Job::Write { row, seed, format, file } => {
             let history = row.recipe().history(Seed(seed))?;
             let mut out = BufWriter::new(File::create(&file).context("creating the file")?);
-            let format =
-                Format::named(&format).ok_or_else(|| anyhow!("unknown format {format}"))?;
             write_history(&mut out, &history, format)?;
             out.flush()?;
             Ok(Value::Null)
@@ -179,11 +177,11 @@ fn check_row(
         };
         let verdict = labrys_import::check(&history, &spec, &context)?;
         times.push((started.elapsed(), cpu_used()?.saturating_sub(before)));
-        if begun.elapsed() >= REPEAT_FOR || times.len() >= ROUNDS_LIMIT as usize {
+        if begun.elapsed() >= REPEAT_FOR || times.len() >= ROUNDS_LIMIT {
             break verdict;
         }
     };
-    let check = verdict.checks.first().ok_or_else(|| anyhow!("no check in the verdict"))?;
+    let check = verdict.checks.first().context("no check in the verdict")?;
     let milliseconds = |time: Duration| time.as_secs_f64() * 1e3;
     let (time, cpu_time) = times.iter().min().copied().unwrap_or_default();
     Ok(Checked {
@@ -193,7 +191,7 @@ fn check_row(
         milliseconds: milliseconds(time),
         first_milliseconds: times.first().map_or(0.0, |(time, _)| milliseconds(*time)),
         cpu_milliseconds: milliseconds(cpu_time),
-        rounds: times.len() as u32,
+        rounds: times.len(),
         loaded_bytes,
         peak_bytes: status_bytes("VmHWM")?,
     })
@@ -253,5 +251,5 @@ pub(crate) fn status_bytes(name: &str) -> anyhow::Result<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     let kibibytes =
         line.and_then(|rest| rest.trim().strip_suffix("kB")?.trim().parse::<u64>().ok());
-    Ok(1024 * kibibytes.ok_or_else(|| anyhow!("/proc/self/status has no {name}"))?)
+    Ok(1024 * kibibytes.with_context(|| format!("/proc/self/status has no {name}"))?)
 }

@@ -37,7 +37,7 @@ pub fn run(target: &Target) -> anyhow::Result<()> {
             let scenario = Scenario::named(name)?;
             let file = format!("docs/images/scenarios/{name}.svg");
             let defects: Vec<_> =
-                scenario.defect.first().map(|defect| defect.name.clone()).into_iter().collect();
+                scenario.defect.iter().take(1).map(|defect| defect.name.clone()).collect();
             write_file(
                 Path::new(&file),
                 diagram::of_scenario(&scenario, &defects, &scenario.run(&defects)?),
@@ -125,14 +125,10 @@ pub fn replace(file: &Path, command: &str, text: &str) -> anyhow::Result<()> {
     let begin = format!("<!-- made by `{command}`: begin -->\n");
     let end = format!("<!-- made by `{command}`: end -->");
     let page = std::fs::read_to_string(file).with_context(|| file.display().to_string())?;
-    let replaced = (|| {
-        let (before, rest) = page.split_once(&begin)?;
-        let (_, after) = rest.split_once(&end)?;
-        Some(format!("{before}{begin}{text}{end}{after}"))
-    })();
-    let replaced = replaced
-        .with_context(|| format!("{}: no lines `{}` and `{end}`", file.display(), begin.trim()))?;
-    write_file(file, replaced)
+    let missing = || format!("{}: no lines `{}` and `{end}`", file.display(), begin.trim());
+    let (before, rest) = page.split_once(&begin).with_context(missing)?;
+    let (_, after) = rest.split_once(&end).with_context(missing)?;
+    write_file(file, format!("{before}{begin}{text}{end}{after}"))
 }
 
 #[cfg(test)]

@@ -137,8 +137,8 @@ impl Libfaketime {
 
     /// Returns the paths of the shared memory and its semaphore.
     pub fn shared_files(&self) -> [PathBuf; 2] {
-        let in_memory = |name: String| Path::new(SHARED_MEMORY).join(name);
-        [in_memory(self.shared.clone()), in_memory(format!("sem.{}", self.shared))]
+        [self.shared.clone(), format!("sem.{}", self.shared)]
+            .map(|name| Path::new(SHARED_MEMORY).join(name))
     }
 }
 
@@ -194,20 +194,20 @@ pub fn is_go(head: &[u8]) -> bool {
 /// Returns whether a 64-bit little-endian ELF file lacks a `PT_INTERP` header.
 fn has_no_interpreter(head: &[u8]) -> bool {
     const MAGIC: &[u8] = b"\x7fELF\x02\x01";
-    const PT_INTERP: u32 = 3;
-    let number = |at: usize, bytes: usize| -> Option<u64> {
+    const PT_INTERP: usize = 3;
+    let number = |at: usize, bytes: usize| -> Option<usize> {
         let bytes = head.get(at..at.checked_add(bytes)?)?;
-        Some(bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte)))
+        Some(bytes.iter().rev().fold(0, |number, byte| number << 8 | usize::from(*byte)))
     };
-    let kinds = || -> Option<Vec<u64>> {
-        let first = usize::try_from(number(32, 8)?).ok()?;
-        let size = usize::try_from(number(54, 2)?).ok()?;
-        let count = usize::try_from(number(56, 2)?).ok()?;
+    let kinds = || -> Option<Vec<usize>> {
+        let first = number(32, 8)?;
+        let size = number(54, 2)?;
+        let count = number(56, 2)?;
         (0..count).map(|index| number(first.checked_add(index * size)?, 4)).collect()
     };
     // If the headers are beyond the first page, assume dynamic linking. The running process is
     // checked later.
-    head.starts_with(MAGIC) && kinds().is_some_and(|kinds| !kinds.contains(&u64::from(PT_INTERP)))
+    head.starts_with(MAGIC) && kinds().is_some_and(|kinds| !kinds.contains(&PT_INTERP))
 }
 
 /// A fake clock as a linear function of the machine's clock.

@@ -49,7 +49,12 @@ impl<'a> Absences<'a> {
             (event.kind, event.value) = (EventKind::Ok, Value::Nil);
             event.details = Details::new(None, event.extra().to_vec());
         }
-        Some(Absences { model, functions, error, as_reads: history.with_events(events) })
+        Some(Absences {
+            model: model.as_ref(),
+            functions,
+            error,
+            as_reads: history.with_events(events),
+        })
     }
 
     /// Returns whether the model accepts them as reads of nil. If not, that proves no violation,
@@ -81,7 +86,7 @@ impl<'a> Absences<'a> {
 fn may_be_read(failed: &Operation<'_>, history: &History) -> bool {
     let mut has_succeeded = false;
     for other in history.each_operation().filter(|other| other.f() == failed.f()) {
-        let Completion::Ok { value, .. } = other.completion() else { continue };
+        let Some(value) = other.result() else { continue };
         let acknowledges = says_nothing(&other, value) || *value == Value::Bool(true);
         if !acknowledges || (failed.value().is_nil() && !value.is_nil()) {
             return true;

@@ -33,8 +33,7 @@ pub(super) fn doubt(verdict: &mut Verdict, history: &History, question: &Questio
 /// another.
 fn last_for_years(history: &History) -> bool {
     const YEAR_NS: u64 = 365 * 86_400 * 1_000_000_000;
-    let successes =
-        history.each_operation().filter(|operation| operation.completion().kind() == EventKind::Ok);
+    let successes = history.each_operation().filter(|operation| operation.is_ok());
     let long = successes.clone().filter(|operation| {
         let end_ns = operation.completion().time_ns().unwrap_or(0);
         end_ns.saturating_sub(operation.invoke_time_ns()) > YEAR_NS
@@ -60,11 +59,7 @@ fn may_mix_clocks(history: &History) -> bool {
     }
     let mut starts_ns = Vec::new();
     let mut durations_ns = Vec::new();
-    for operation in history
-        .operations()
-        .iter()
-        .filter(|operation| operation.completion().kind() != EventKind::Info)
-    {
+    for operation in history.each_operation().filter(|operation| !operation.is_unknown()) {
         let start_ns = operation.invoke_time_ns();
         starts_ns.push(start_ns);
         if let Some(end_ns) = operation.completion().time_ns() {

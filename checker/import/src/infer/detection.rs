@@ -39,12 +39,11 @@ pub(super) fn model(
 
 /// Detects the data model with which to check the transactions' isolation level.
 fn data_model(history: &History, sampled: usize) -> Result<DataModel, CheckError> {
-    let Some(data) = DataModel::meant_by(history, sampled) else {
+    DataModel::meant_by(history, sampled).ok_or_else(|| {
         let obstacle = DataModel::obstacle(history)
             .map_or_else(|| "values are not unique".to_owned(), |error| error.to_string());
-        return usage(format!("the isolation level cannot be checked: {obstacle}"));
-    };
-    Ok(data)
+        CheckError::Usage(format!("the isolation level cannot be checked: {obstacle}"))
+    })
 }
 
 /// Returns the model that the operations imply.

@@ -12,8 +12,7 @@ use labrys_checker::invariants::Available;
 use labrys_checker::models::field_in;
 use labrys_checker::{CheckSpec, is_run};
 use labrys_history::{
-    Completion, EventKind, History, Operation, Outcome, Part, Process, Refusal, Remedy, Value,
-    argument, code,
+    Completion, History, Operation, Outcome, Part, Process, Refusal, Remedy, Value, argument, code,
 };
 
 use super::detection::Sample;
@@ -101,9 +100,7 @@ pub(super) fn validate(
 /// Names the first such record.
 pub fn require_parts(history: &History) -> Result<(), CheckError> {
     require_parts_of_fitting_models(history)?;
-    let sample = Sample::of(&history.operations());
-    let mut models = declarations().filter(|model| sample.has_only_functions_of(model));
-    if let Some(error) = models.find_map(|model| possible_total(history, model)) {
+    if let Some(error) = fitting_models(history).find_map(|model| possible_total(history, model)) {
         return Err(error);
     }
     for (offset, f, part) in &history.source().missing {
@@ -120,11 +117,15 @@ pub fn require_parts(history: &History) -> Result<(), CheckError> {
 /// Fails if the file lacks an argument or a result, and no built-in model with all its functions
 /// can do without.
 pub(super) fn require_parts_of_fitting_models(history: &History) -> Result<(), CheckError> {
-    let sample = Sample::of(&history.operations());
-    let models = declarations().filter(|model| sample.has_only_functions_of(model));
     let errors: Option<Vec<CheckError>> =
-        models.map(|model| missing_part(history, model)).collect();
+        fitting_models(history).map(|model| missing_part(history, model)).collect();
     errors.and_then(|mut errors| errors.pop()).map_or(Ok(()), Err)
+}
+
+/// Returns the built-in models that have all functions of `history`.
+fn fitting_models(history: &History) -> impl Iterator<Item = &'static Declaration> {
+    let sample = Sample::of(&history.operations());
+    declarations().filter(move |model| sample.has_only_functions_of(model))
 }
 
 fn missing_part(history: &History, model: &Declaration) -> Option<CheckError> {
@@ -196,7 +197,7 @@ fn missing_key(
         return None;
     }
     // A read without a result constrains nothing.
-    if model.reads_state(operation.f()) && operation.completion().kind() != EventKind::Ok {
+    if model.reads_state(operation.f()) && !operation.is_ok() {
         return None;
     }
     let keyed = keyed?;
@@ -215,8 +216,10 @@ fn unclear_final(operation: &Operation<'_>) -> Option<String> {
 }
 
 fn ambiguous_failure(operation: &Operation<'_>) -> Option<Refusal> {
-    let Completion::Fail { error, .. } = operation.completion() else { return None };
-    (operation.f() == "txn" && error?.as_text() == Some(Outcome::NotFound.name())).then(|| {
+    if !operation.has_failed() || operation.f() != "txn" {
+        return None;
+    }
+    (operation.error()?.as_text() == Some(Outcome::NotFound.name())).then(|| {
         let message = "this transaction failed with not-found, which does not say which key was \
             absent. Record a read of null, or add --outcome not-found=fail";
         let remedy = Remedy::Outcome(Outcome::NotFound.name().into(), Some(Outcome::Fail));
@@ -333,7 +336,7 @@ fn refuse_omitted_false(
         let says_whether =
             model.function(f).is_some_and(|function| function.result == Returns::Boolean)
                 || f == "delete" && model.keys == Keys::InField;
-        let (true, Completion::Ok { value, .. }) = (says_whether, operation.completion()) else {
+        let (true, Some(value)) = (says_whether, operation.result()) else {
             continue;
         };
         if says_nothing(operation, value) {
@@ -371,7 +374,7 @@ impl<'h> Ignored<'h> {
         if !reads_argument(function, operation) {
             return Some(Ignored::Argument(operation.value()));
         }
-        let Completion::Ok { value: result, .. } = operation.completion() else { return None };
+        let result = operation.result()?;
         let says_nothing = || says_nothing(operation, result);
         let is_read = match function.result {
             Returns::Nothing => says_nothing(),
@@ -388,28 +391,17 @@ impl<'h> Ignored<'h> {
         model: &Declaration,
         operations: &[Operation<'_>],
     ) -> Refusal {
-        let remedy = match self {
-            Ignored::Argument(_) => None,
-            Ignored::Result(value) if operation.f() == "cas" => {
-                Some(Remedy::Outcome(code(value).into(), None))
-            }
-            Ignored::Result(_) => and_get(operation.f(), model),
-        };
-        Refusal { message: self.message(operation, model, operations), remedy }
-    }
-
-    fn message(
-        &self,
-        operation: &Operation<'_>,
-        model: &Declaration,
-        operations: &[Operation<'_>],
-    ) -> String {
         let f = operation.f();
         let name = model.name;
         let other = other_model(operations)
             .map(|other| format!(" The model {other} reads it: add --model {other}."))
             .unwrap_or_default();
-        match self {
+        let remedy = match self {
+            Ignored::Argument(_) => None,
+            Ignored::Result(value) if f == "cas" => Some(Remedy::Outcome(code(value).into(), None)),
+            Ignored::Result(_) => and_get(f, model),
+        };
+        let message = match self {
             Ignored::Argument(value) => format!(
                 "this {f} has the argument {value}, which the model {name} would ignore.{other} \
                  If it is what was returned, record it as `result`. If it names the object, \
@@ -441,7 +433,8 @@ impl<'h> Ignored<'h> {
                  fail. Otherwise record it in a form that a built-in model reads, or write a \
                  model of your own (docs/models.md)"
             ),
-        }
+        };
+        Refusal { message, remedy }
     }
 }
 
@@ -456,10 +449,7 @@ fn reads_argument(function: &Function, operation: &Operation<'_>) -> bool {
     let is_result = || {
         function.result == Returns::Value
             && function.mode != Mode::Write
-            && match operation.completion() {
-                Completion::Ok { value, .. } => value == argument,
-                Completion::Fail { .. } | Completion::Info { .. } => true,
-            }
+            && operation.result().is_none_or(|result| result == argument)
     };
     match function.argument {
         Argument::None => is_missing || is_result(),

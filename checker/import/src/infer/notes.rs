@@ -1,8 +1,5 @@
 //! Notes on the consistency levels that were not requested: which ones hold, and which ones do not.
 
-use labrys_checker::CheckSpec;
-use labrys_checker::Context;
-use labrys_checker::Linearizable;
 use labrys_checker::catalog::{self, ModelId};
 use labrys_checker::declaration::{self, DataModel, Declaration, Property};
 use labrys_checker::transactions::Isolation;
@@ -11,6 +8,7 @@ use labrys_checker::transactions::sessions::{Guarantee, Sessions};
 use labrys_checker::verdict::{
     Anomaly, CheckVerdict, Evidence, LevelsVerdict, UnknownKind, Validity, Verdict,
 };
+use labrys_checker::{CheckSpec, Context, Linearizable};
 use labrys_history::History;
 use labrys_search::budget::{Budget, Meter};
 

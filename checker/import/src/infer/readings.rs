@@ -10,6 +10,7 @@ use labrys_checker::declaration::DataModel;
 use labrys_checker::inference::EarlierState;
 use labrys_checker::initial::Initial;
 use labrys_checker::invariants::Available;
+use labrys_checker::model::elements;
 use labrys_checker::spec::{Compare, NilRead};
 use labrys_checker::verdict::{CheckVerdict, Reading, UnknownKind, Validity, Verdict};
 use labrys_checker::{CheckError, CheckSpec, Context, Question, rewrite};
@@ -73,9 +74,9 @@ impl Readings<'_> {
             return Ok(());
         }
         let source = self.history.source();
-        let is_initial_open =
-            spec.initial.is_none() && source.initial.is_none() && !self.question.is_run;
-        if spec.initial.is_none() && source.initial.is_none() {
+        let lacks_initial = spec.initial.is_none() && source.initial.is_none();
+        let is_initial_open = lacks_initial && !self.question.is_run;
+        if lacks_initial {
             spec.initial = Some("nil".to_owned());
         }
         let mut initial = self.question.initial(history, spec.initial.as_deref())?;
@@ -224,14 +225,11 @@ pub(super) fn with_or_without_keys(
 }
 
 fn is_empty(initial: &Initial) -> bool {
-    let is_empty = |value: &Value| match value {
-        Value::Vector(elements) | Value::List(elements) | Value::Set(elements) => {
-            elements.is_empty()
-        }
-        Value::Map(entries) => entries.is_empty(),
-        _ => value.is_nil(),
-    };
-    matches!(initial, Initial::Value(value) if is_empty(value))
+    match initial {
+        Initial::Value(Value::Map(entries)) => entries.is_empty(),
+        Initial::Value(value) => elements(value).is_some_and(<[Value]>::is_empty),
+        Initial::ByKey(_) | Initial::Unknown => false,
+    }
 }
 
 /// If all verdicts agree, returns the last one, because its evidence also shows a violation under
@@ -277,17 +275,13 @@ fn combine(mut verdicts: Vec<Verdict>, spec: &CheckSpec) -> Verdict {
     }
 }
 
+/// Returns the reading of `verdict`, with the reason of its first check with the worst result.
 fn reading(verdict: &Verdict) -> Reading {
+    let worst = verdict.checks.iter().find(|check| check.validity == verdict.validity);
     Reading {
         spec: verdict.spec.clone(),
         validity: verdict.validity,
-        reason: reason_of(verdict),
+        reason: worst.map_or_else(String::new, |check| check.reason.clone()),
         command: String::new(),
     }
-}
-
-/// Returns the reason of the first check with the worst result.
-fn reason_of(verdict: &Verdict) -> String {
-    let worst = verdict.checks.iter().find(|check| check.validity == verdict.validity);
-    worst.map_or_else(String::new, |check| check.reason.clone())
 }

@@ -3,9 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use labrys_checker::CheckError;
-use labrys_checker::declaration::Mode;
-use labrys_checker::{CheckSpec, Question, rewrite};
+use labrys_checker::{CheckError, CheckSpec, Question, rewrite};
 use labrys_history::{
     Event, EventKind, Format, History, Outcome, ReadOptions, Remedy, Value, code,
     is_read_by_a_model,
@@ -25,17 +23,13 @@ pub(super) fn as_unknown(
         return None;
     }
     let is_jepsen = history.source().format.is_some_and(Format::is_jepsen);
-    let only_reads = |event: &Event| {
-        let function = question.model().and_then(|model| model.function(&event.f));
-        function.is_some_and(|function| function.mode == Mode::Read)
-    };
     let is_doubtful = |event: &Event| {
         event.kind == EventKind::Fail
             && event.process.is_client()
             && event
                 .error()
                 .is_some_and(|error| speaks_of_timeout(&event.f, error, &spec.read, is_jepsen))
-            && !only_reads(event)
+            && !question.model().is_some_and(|model| model.reads_state(&event.f))
     };
     let failures = || history.events().iter().filter(|event| is_doubtful(event));
     let Event { index, f, .. } = failures().next()?;

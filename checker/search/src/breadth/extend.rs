@@ -1,15 +1,15 @@
 //! The steps of [`Breadth`] between two completions: extending a configuration by operations in
 //! flight.
 
-use super::super::compiled::{CallId, Compiled, REFUSED, StateId};
-use super::super::crashed::CrashSetId;
-use super::super::frontier::{
-    Bits, Configuration, append, clear, difference, has, intersection, intersects, set, union,
-};
-use super::super::problem::{Group, NONE};
-use super::super::search::{Taken, UNCOUNTED};
 use super::{Breadth, Item, Move, Options};
 use crate::budget::{Account, Exhausted};
+use crate::compiled::{CallId, REFUSED, StateId};
+use crate::crashed::CrashSetId;
+use crate::frontier::{
+    Bits, Configuration, append, clear, difference, has, intersection, intersects, set, union,
+};
+use crate::problem::{Group, NONE};
+use crate::search::{Taken, UNCOUNTED};
 
 impl<const W: usize> Breadth<'_, W> {
     /// Records a configuration in which all legal pure operations are done. `slot` holds the
@@ -243,16 +243,15 @@ impl<const W: usize> Breadth<'_, W> {
         }
         // Stop at the first group that this step enables, because each call of `is_enabled` may
         // create a new state.
-        let compiled = &mut self.compiled;
         let mut invoked_groups =
             self.problem.groups.iter().take_while(|group| group.arrivals[0] <= self.level);
         let enables_crashed =
-            invoked_groups.any(|other| is_enabled(compiled, state, next, other.call));
+            invoked_groups.any(|other| self.compiled.is_enabled(state, next, other.call));
         let mut enables = [0; W];
         if !enables_crashed {
             for &entry in &self.in_flight {
                 let entry = self.problem.entries[entry as usize];
-                if is_enabled(compiled, state, next, entry.call) {
+                if self.compiled.is_enabled(state, next, entry.call) {
                     set(&mut enables, entry.slot);
                 }
             }
@@ -269,12 +268,6 @@ impl<const W: usize> Breadth<'_, W> {
             enables_crashed,
         });
     }
-}
-
-/// Returns whether `call` is legal in `next`, with a different outcome than in `state`.
-fn is_enabled(compiled: &mut Compiled<'_>, state: StateId, next: StateId, call: CallId) -> bool {
-    let after = compiled.step(next, call);
-    after != REFUSED && compiled.step(state, call) != after
 }
 
 /// Returns whether an operation in flight is available and no equal one takes precedence.

@@ -92,18 +92,14 @@ impl Facts {
         meter: &Meter<'_>,
     ) -> Facts {
         let mut arrival = vec![0; problem.entries.len()];
-        for level in 0..problem.completes.len() {
-            let start = problem.arrivals[level] as usize;
-            let end = problem.arrivals[level + 1] as usize;
-            arrival[start..end].fill(level as u32);
+        for level in 0..problem.completes.len() as u32 {
+            for entry in problem.arriving(level) {
+                arrival[entry as usize] = level;
+            }
         }
         let domain = Domain::of(model, &problem.calls, starts, meter);
         let blind_writes = blind_writes(model, &problem.calls, domain.as_ref());
         Facts { arrival, blind_writes, has_few_states: domain.is_some() }
-    }
-
-    pub fn is_blind_write(&self, taken: Taken, problem: &Problem) -> bool {
-        self.blind_writes[problem.call_of(taken) as usize]
     }
 }
 
@@ -154,15 +150,15 @@ struct Item {
 pub struct Breadth<'p, const W: usize> {
     problem: &'p Problem,
     facts: Facts,
-    pub compiled: Compiled<'p>,
-    pub crash_sets: CrashSets,
+    compiled: Compiled<'p>,
+    crash_sets: CrashSets,
     counted: &'p [bool],
     counts_total: bool,
     uncounted_arrivals: Vec<u32>,
     goal: u32,
-    pub level: u32,
+    level: u32,
     pub furthest: u32,
-    pub frontier: Vec<Configuration<W>>,
+    frontier: Vec<Configuration<W>>,
     /// Slots of the operations that the initial frontier already accounts for.
     known: Bits<W>,
     start: Start,
@@ -191,72 +187,23 @@ pub struct Breadth<'p, const W: usize> {
 
 impl<'p, const W: usize> Breadth<'p, W> {
     /// Creates a search that counts the uses of the `counted` groups of crashed operations, like
-    /// `super::search::Search`. It stops at level `goal`, or at the end.
+    /// `super::search::Search`. It begins in `initial`, or in the model's state, and stops at
+    /// level `goal`, or at the end.
     pub fn new(
         model: &'p dyn Machine,
         problem: &'p Problem,
         counted: &'p [bool],
+        initial: Option<State>,
         goal: Option<u32>,
         meter: &Meter<'_>,
     ) -> Self {
-        let goal = goal.unwrap_or(u32::MAX);
-        Breadth {
-            width: WIDTH,
-            ..Self::resumed(
-                model,
-                problem,
-                counted,
-                goal,
-                Compiled::new(model, &problem.calls),
-                meter,
-            )
-        }
-    }
-
-    /// Sets the initial beam width.
-    pub fn with_width(self, width: usize) -> Self {
-        Breadth { width, ..self }
-    }
-
-    /// Sets the initial frontier. The bits of the slots in `known` are already up to date in its
-    /// configurations, and their crash sets are interned in `sets`.
-    pub fn begin(&mut self, frontier: Vec<Configuration<W>>, known: Bits<W>, sets: CrashSets) {
-        let entries = (0..self.problem.arrivals[1]).zip(&self.problem.entries);
-        let done = entries
-            .filter(|(_, entry)| has(&known, entry.slot))
-            .map(|(number, _)| number)
-            .collect();
-        self.start = Start { state: frontier.first().map_or(0, |first| first.state), done };
-        (self.frontier, self.known, self.crash_sets) = (frontier, known, sets);
-    }
-
-    /// Returns the order that leads to each configuration of the frontier. The initial frontier
-    /// must have had a single configuration.
-    pub fn orders(&mut self, meter: &Meter<'_>) -> Result<Vec<Vec<Taken>>, Exhausted> {
-        let ends: Vec<PathId> = self.frontier.iter().map(|one| one.path).collect();
-        ends.into_iter().map(|end| self.order_to(end, meter)).collect()
-    }
-
-    /// Returns whether no configuration was discarded so far.
-    pub fn is_complete(&self) -> bool {
-        self.checkpoint.is_none()
-    }
-
-    /// Creates a search of unlimited width up to level `goal`, to continue from states that are
-    /// interned in `compiled`.
-    pub fn resumed(
-        model: &'p dyn Machine,
-        problem: &'p Problem,
-        counted: &'p [bool],
-        goal: u32,
-        compiled: Compiled<'p>,
-        meter: &Meter<'_>,
-    ) -> Self {
         assert!(problem.slots <= 64 * W);
+        let mut compiled = Compiled::new(model, &problem.calls);
+        let state = initial.map_or(0, |state| compiled.intern(state));
         let start = Configuration {
             done: [0; W],
             available: [0; W],
-            state: 0,
+            state,
             used: CrashSets::EMPTY,
             path: Paths::ROOT,
         };
@@ -268,13 +215,13 @@ impl<'p, const W: usize> Breadth<'p, W> {
             counted,
             counts_total: !model.is_finite(),
             uncounted_arrivals: problem.uncounted_arrivals(counted),
-            goal: goal.min(problem.completes.len() as u32),
+            goal: goal.unwrap_or(u32::MAX).min(problem.completes.len() as u32),
             level: 0,
             furthest: 0,
             frontier: vec![start],
             known: [0; W],
-            start: Start::default(),
-            width: usize::MAX,
+            start: Start { state, done: Vec::new() },
+            width: WIDTH,
             checkpoint: None,
             paths: Paths::default(),
             in_flight: Vec::new(),
@@ -282,8 +229,8 @@ impl<'p, const W: usize> Breadth<'p, W> {
             pure: Vec::new(),
             options: FxHashMap::default(),
             moves: Vec::new(),
-            seen: Antichain::new(),
-            survivors: Antichain::new(),
+            seen: Antichain::default(),
+            survivors: Antichain::default(),
             items: Vec::new(),
             steps: 0,
             pulse: Pulse::new(),
@@ -291,6 +238,31 @@ impl<'p, const W: usize> Breadth<'p, W> {
             next_check_at_work: 0,
             reported: 0,
         }
+    }
+
+    /// Sets the initial beam width, and counts the operations whose positions satisfy `is_done` as
+    /// linearized. Call this before the search runs.
+    pub fn resume(&mut self, width: usize, is_done: impl Fn(u32) -> bool) {
+        let known: Bits<W> = self.problem.slots_of(is_done);
+        let entries = (0..self.problem.arrivals[1]).zip(&self.problem.entries);
+        self.start.done = entries
+            .filter(|(_, entry)| has(&known, entry.slot))
+            .map(|(number, _)| number)
+            .collect();
+        self.frontier[0].done = known;
+        self.known = known;
+        self.width = width;
+    }
+
+    /// Returns the order that leads to each configuration of the frontier.
+    pub fn orders(&mut self, meter: &Meter<'_>) -> Result<Vec<Vec<Taken>>, Exhausted> {
+        let ends: Vec<PathId> = self.frontier.iter().map(|one| one.path).collect();
+        ends.into_iter().map(|end| self.order_to(end, meter)).collect()
+    }
+
+    /// Returns whether no configuration was discarded so far.
+    pub fn is_complete(&self) -> bool {
+        self.checkpoint.is_none()
     }
 
     pub fn bytes(&self) -> usize {
@@ -370,8 +342,7 @@ impl<'p, const W: usize> Breadth<'p, W> {
     fn advance(&mut self, account: &mut Account<'_>) -> Result<bool, Exhausted> {
         self.check_if_due(account)?;
         self.collect_paths();
-        let before =
-            (self.checkpoint.is_none() && self.width < usize::MAX).then(|| self.frontier.clone());
+        let before = self.checkpoint.is_none().then(|| self.frontier.clone());
         self.arrive(account)?;
         let entry = self.problem.completes[self.level as usize];
         let slot = self.problem.entries[entry as usize].slot;
@@ -479,8 +450,7 @@ impl<'p, const W: usize> Breadth<'p, W> {
     }
 
     fn put_in_flight(&mut self, entry: u32) {
-        let call = self.problem.entries[entry as usize].call;
-        let slot = self.problem.entries[entry as usize].slot;
+        let Entry { call, slot, .. } = self.problem.entries[entry as usize];
         if self.compiled.is_pure(call) {
             self.pure.push(entry);
         } else {
@@ -493,16 +463,15 @@ impl<'p, const W: usize> Breadth<'p, W> {
 
     /// Adds the operations that come in flight at this level.
     fn arrive(&mut self, account: &mut Account<'_>) -> Result<(), Exhausted> {
-        let level = self.level as usize;
         self.options.clear();
         self.moves.clear();
         let mut arrived = [0; W];
-        for entry in self.problem.arrivals[level]..self.problem.arrivals[level + 1] {
+        for entry in self.problem.arriving(self.level) {
             self.put_in_flight(entry);
             set(&mut arrived, self.problem.entries[entry as usize].slot);
         }
         sort_by_level(&mut self.in_flight, &self.problem.entries);
-        if level == 0 {
+        if self.level == 0 {
             arrived = difference(&arrived, &self.known);
         }
         let effectful = self.in_flight.iter().fold([0; W], |mut bits, &entry| {

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use labrys_history::{History, Operation, Value};
 use labrys_sort::InsertAll as _;
 
-pub(crate) use open::{Belief, Open, open};
+pub(crate) use open::{Belief, one_of, open};
 
 use crate::builtin::declaration::{Declaration, Inference, Property};
 use crate::linearizable::{Linearizable, combine};

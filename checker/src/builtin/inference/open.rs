@@ -4,6 +4,7 @@
 //! it is legal under some belief, and keeps only those. So an order is legal in the open model if
 //! and only if it is legal in the original one from some initial state.
 
+use std::convert::Infallible;
 use std::fmt::Debug;
 use std::hash::Hash;
 
@@ -16,51 +17,60 @@ use crate::types::model::{Meaning, Model, ModelError};
 /// The maximum number of beliefs that a description shows.
 const SHOWN: usize = 3;
 
-/// A model that can work out its state from results.
-pub(crate) trait Open: Model {
-    /// A set of states that is too large to list: what the calls so far have done to an unknown
-    /// state, and revealed about it.
-    type Partial: Clone + Eq + Hash + Debug + Send + Sync + 'static;
-
-    /// Returns the beliefs that together cover exactly the states that `call` leads to from those
-    /// in `partial`. They may leave out a state if they cover another one in which at least the
-    /// same sequences of calls are legal.
-    fn learn(
-        &self,
-        partial: &Self::Partial,
-        call: &Self::Call,
-    ) -> Vec<Belief<Self::State, Self::Partial>>;
-}
-
 /// One possibility for the state of a model.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Belief<S, P> {
     Exact(S),
+    /// A set of states that is too large to list: what the calls so far have done to an unknown
+    /// state, and revealed about it.
     Partial(P),
 }
 
-type Beliefs<M> = Vec<Belief<<M as Model>::State, <M as Open>::Partial>>;
+type Beliefs<M, P> = Vec<Belief<<M as Model>::State, P>>;
 
-/// Returns the checker for `model` when one of `starts` is true initially. The model must already
-/// be [prepared](Model::prepared).
-pub(crate) fn open<M: Open + 'static>(model: M, starts: Beliefs<M>) -> Linearizable {
-    Linearizable::new(OpenModel { model, starts })
+/// Returns the beliefs that together cover exactly the states that a call leads to from those in a
+/// partial state. They may leave out a state if they cover another one in which at least the same
+/// sequences of calls are legal.
+type Learn<M, P> = fn(&P, &<M as Model>::Call) -> Beliefs<M, P>;
+
+/// Returns the checker for a `model` that starts in any of the states that `unknown` stands for.
+/// The model must already be [prepared](Model::prepared).
+pub(crate) fn open<M, P>(model: M, unknown: P, learn: Learn<M, P>) -> Linearizable
+where
+    M: Model + 'static,
+    P: Clone + Eq + Hash + Debug + Send + Sync + 'static,
+{
+    Linearizable::new(OpenModel { model, starts: vec![Belief::Partial(unknown)], learn })
 }
 
-struct OpenModel<M: Open> {
+/// Like [`open`], if the possible initial states can all be listed.
+pub(crate) fn one_of<M: Model + 'static>(
     model: M,
-    starts: Beliefs<M>,
+    starts: impl Iterator<Item = M::State>,
+) -> Linearizable {
+    let starts = starts.map(Belief::Exact).collect();
+    Linearizable::new(OpenModel::<M, Infallible> {
+        model,
+        starts,
+        learn: |never, _| match *never {},
+    })
 }
 
-impl<M: Open> Model for OpenModel<M> {
-    type State = Beliefs<M>;
+struct OpenModel<M: Model, P> {
+    model: M,
+    starts: Beliefs<M, P>,
+    learn: Learn<M, P>,
+}
+
+impl<M: Model, P: Clone + Eq + Hash + Debug + Send + Sync + 'static> Model for OpenModel<M, P> {
+    type State = Beliefs<M, P>;
     type Call = M::Call;
 
     fn name(&self) -> &str {
         self.model.name()
     }
 
-    fn init(&self) -> Beliefs<M> {
+    fn init(&self) -> Self::State {
         self.starts.clone()
     }
 
@@ -68,14 +78,14 @@ impl<M: Open> Model for OpenModel<M> {
         self.model.meaning(operation)
     }
 
-    fn step(&self, beliefs: &Beliefs<M>, call: &M::Call) -> Option<Beliefs<M>> {
+    fn step(&self, beliefs: &Self::State, call: &M::Call) -> Option<Self::State> {
         let mut after = Vec::new();
         for belief in beliefs {
             match belief {
                 Belief::Exact(state) => {
                     after.extend(self.model.step(state, call).map(Belief::Exact))
                 }
-                Belief::Partial(partial) => after.extend(self.model.learn(partial, call)),
+                Belief::Partial(partial) => after.extend((self.learn)(partial, call)),
             }
         }
         if after.len() > 1 {
@@ -85,7 +95,7 @@ impl<M: Open> Model for OpenModel<M> {
         (!after.is_empty()).then_some(after)
     }
 
-    fn refusal(&self, beliefs: &Beliefs<M>, call: &M::Call) -> String {
+    fn refusal(&self, beliefs: &Self::State, call: &M::Call) -> String {
         match beliefs.as_slice() {
             [Belief::Exact(state)] => self.model.refusal(state, call),
             _ => format!(
@@ -95,10 +105,10 @@ impl<M: Open> Model for OpenModel<M> {
         }
     }
 
-    fn heap_bytes(&self, beliefs: &Beliefs<M>) -> usize {
+    fn heap_bytes(&self, beliefs: &Self::State) -> usize {
         // A partial state is a persistent structure, of which a call copies about this much.
         const PARTIAL_BYTES: usize = 512;
-        let own = |belief: &Belief<M::State, M::Partial>| match belief {
+        let own = |belief: &Belief<M::State, P>| match belief {
             Belief::Exact(state) => self.model.heap_bytes(state),
             Belief::Partial(_) => PARTIAL_BYTES,
         };
@@ -113,8 +123,8 @@ impl<M: Open> Model for OpenModel<M> {
         self.model.describe_call(call)
     }
 
-    fn describe_state(&self, beliefs: &Beliefs<M>) -> String {
-        let describe = |belief: &Belief<M::State, M::Partial>| match belief {
+    fn describe_state(&self, beliefs: &Self::State) -> String {
+        let describe = |belief: &Belief<M::State, P>| match belief {
             Belief::Exact(state) => self.model.describe_state(state),
             Belief::Partial(_) => "a state that is partly unknown".to_owned(),
         };

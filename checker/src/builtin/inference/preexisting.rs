@@ -1,9 +1,10 @@
 //! Finds the elements that a collection held before the history began. O(size of the history).
 
-use labrys_history::{Completion, EventKind, Operation, Value};
+use labrys_history::{Completion, Operation, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::builtin::declaration::Inference;
+use crate::linearizable::Linearizable;
 use crate::types::initial::Candidates;
 use crate::types::model::elements;
 
@@ -13,6 +14,15 @@ pub(crate) const LEAST: Inference = Inference::Candidates {
     is_plausible: |operations, _| is_shown(operations),
     open: None,
 };
+
+/// Returns the inference for a linearizable collection, given its `open` variant.
+pub(crate) const fn inference(open: fn(&[Operation<'_>]) -> Linearizable) -> Inference {
+    Inference::Candidates {
+        candidates: |operations| guess(required(operations)),
+        is_plausible: |operations, _| is_shown_early(operations),
+        open: Some(open),
+    }
+}
 
 fn adds(operation: &Operation<'_>) -> bool {
     matches!(
@@ -76,9 +86,7 @@ fn unexplained<'a, 'h: 'a>(
 
 /// Returns the elements that must have been there initially, in order of first appearance.
 pub(crate) fn required(operations: &[Operation<'_>]) -> Vec<Value> {
-    let may_add = |operation: &&Operation<'_>| {
-        adds(operation) && operation.completion().kind() != EventKind::Fail
-    };
+    let may_add = |operation: &&Operation<'_>| adds(operation) && !operation.has_failed();
     unexplained(operations, operations.iter().filter(may_add))
         .into_iter()
         .map(|(_, element)| element.clone())
@@ -92,12 +100,12 @@ pub(crate) fn guess(elements: Vec<Value>) -> Candidates {
 
 /// Returns the one candidate of a checker for which a further initial element never excuses a
 /// violation: the [`required`] elements.
-pub(crate) fn least(operations: &[Operation<'_>]) -> Candidates {
+fn least(operations: &[Operation<'_>]) -> Candidates {
     Candidates { is_complete: true, ..guess(required(operations)) }
 }
 
 /// Returns whether a result shows an element that no operation had even tried to add.
-pub(crate) fn is_shown(operations: &[Operation<'_>]) -> bool {
+fn is_shown(operations: &[Operation<'_>]) -> bool {
     !unexplained(operations, operations.iter().filter(|operation| adds(operation))).is_empty()
 }
 

@@ -17,7 +17,7 @@
 
 use std::collections::BTreeMap;
 
-use labrys_history::{Completion, Operation, Text, Value};
+use labrys_history::{Operation, Text, Value};
 
 use super::register::REGISTER;
 use super::{ModelChoiceError, shape};
@@ -69,9 +69,7 @@ const MAX_INDETERMINATE: usize = 10;
 
 /// Returns whether the history has too many indeterminate transfers for the search.
 fn has_many_unknown(operations: &[Operation]) -> bool {
-    let is_unknown = |operation: &&Operation| {
-        operation.f() == "transfer" && matches!(operation.completion(), Completion::Info { .. })
-    };
+    let is_unknown = |operation: &&Operation| operation.f() == "transfer" && operation.is_unknown();
     operations.iter().filter(is_unknown).count() > MAX_INDETERMINATE
 }
 
@@ -122,7 +120,7 @@ impl Accounts {
         }
         match balances(initial) {
             Some(balances) => Ok(Accounts { initial: Some(balances) }),
-            None => Err(shape::wrong_initial(ACCOUNTS.name, "the balances {0 50, 1 50}", initial)),
+            None => Err(ACCOUNTS.wrong_initial("the balances {0 50, 1 50}", initial)),
         }
     }
 
@@ -224,25 +222,14 @@ impl Model for Accounts {
     }
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<AccountsCall>, ModelError> {
-        match (operation.f(), operation.completion()) {
-            ("transfer", completion) => match transfer(operation.value()) {
-                Some(call) => Ok(shape::of_update(completion, call)),
-                None => Err(shape::wrong_argument(
-                    ACCOUNTS.name,
-                    operation,
-                    "{:from 0, :to 1, :amount 5}",
-                )),
+        match operation.f() {
+            "transfer" => match transfer(operation.value()) {
+                Some(call) => Ok(shape::of_update(operation, call)),
+                None => Err(ACCOUNTS.wrong_argument(operation, "{:from 0, :to 1, :amount 5}")),
             },
-            ("read", Completion::Ok { value, .. }) => match balances(value) {
-                Some(balances) => Ok(Meaning::Completed(AccountsCall::Read(balances))),
-                None => Err(shape::wrong_result(
-                    ACCOUNTS.name,
-                    operation,
-                    "the balances {0 50, 1 50}",
-                    value,
-                )),
-            },
-            ("read", _) => Ok(Meaning::Nothing),
+            "read" => shape::of_result(&ACCOUNTS, operation, "the balances {0 50, 1 50}", |read| {
+                balances(read).map(AccountsCall::Read)
+            }),
             _ => Err(ACCOUNTS.unknown_function(operation)),
         }
     }

@@ -18,11 +18,11 @@
 use std::fmt;
 use std::hash::Hash;
 
-use labrys_history::{Completion, Operation, Value};
+use labrys_history::{Operation, Value};
 
 use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::Declaration;
-use crate::builtin::inference::{self, Belief, Open};
+use crate::builtin::inference::{self, Belief};
 use crate::linearizable::Linearizable;
 use crate::types::class::{Class, Role};
 use crate::types::model::{Meaning, Model, ModelError};
@@ -55,39 +55,26 @@ pub struct Vocabulary {
 
 impl Vocabulary {
     fn meaning(&self, operation: &Operation) -> Result<Meaning<ContainerCall>, ModelError> {
-        let (insert, remove) = self.functions();
-        if insert.contains(&operation.f()) {
-            self.insert_meaning(operation)
-        } else if remove.contains(&operation.f()) {
-            Ok(remove_meaning(operation))
-        } else {
-            Err(self.model.unknown_function(operation))
+        let [inserts, removes] = self.functions().map(|names| names.contains(&operation.f()));
+        match operation.value() {
+            Value::Nil if inserts => {
+                Err(self.model.wrong_argument(operation, "a value that is not nil"))
+            }
+            value if inserts => {
+                Ok(shape::of_update(operation, ContainerCall::Insert(value.clone())))
+            }
+            _ if removes => Ok(remove_meaning(operation)),
+            _ => Err(self.model.unknown_function(operation)),
         }
     }
 
     /// Returns the names for insertion and for removal.
-    fn functions(&self) -> (&'static [&'static str], &'static [&'static str]) {
-        (self.model.functions[0].names, self.model.functions[1].names)
-    }
-
-    fn insert_meaning(&self, operation: &Operation) -> Result<Meaning<ContainerCall>, ModelError> {
-        if operation.value().is_nil() {
-            return Err(shape::wrong_argument(
-                self.model.name,
-                operation,
-                "a value that is not nil",
-            ));
-        }
-        Ok(shape::of_update(
-            operation.completion(),
-            ContainerCall::Insert(operation.value().clone()),
-        ))
+    fn functions(&self) -> [&'static [&'static str]; 2] {
+        [self.model.functions[0].names, self.model.functions[1].names]
     }
 
     fn describe_call(&self, call: &ContainerCall) -> String {
-        let (insert, remove) = self.functions();
-        let insert = insert[0];
-        let remove = remove[0];
+        let [insert, remove] = self.functions().map(|names| names[0]);
         match call {
             ContainerCall::Insert(value) => format!("{insert} {value}"),
             ContainerCall::Remove(value) => format!("{remove} → {value}"),
@@ -98,17 +85,15 @@ impl Vocabulary {
 }
 
 fn remove_meaning(operation: &Operation) -> Meaning<ContainerCall> {
-    match operation.completion() {
-        Completion::Ok { value: Value::Nil, .. } => Meaning::Completed(ContainerCall::Empty),
-        Completion::Ok { value, .. } => Meaning::Completed(ContainerCall::Remove(value.clone())),
-        Completion::Fail { error, .. }
-            if shape::is_text(error, EMPTY) || shape::is_text(error, shape::NOT_FOUND) =>
-        {
-            Meaning::Completed(ContainerCall::Empty)
-        }
-        Completion::Fail { .. } => Meaning::Nothing,
-        Completion::Info { .. } => Meaning::Crashed(ContainerCall::RemoveAny),
+    if shape::failed_with(operation, EMPTY) || shape::failed_with(operation, shape::NOT_FOUND) {
+        return Meaning::Completed(ContainerCall::Empty);
     }
+    let call = match operation.result() {
+        Some(Value::Nil) => ContainerCall::Empty,
+        Some(value) => ContainerCall::Remove(value.clone()),
+        None => ContainerCall::RemoveAny,
+    };
+    shape::of_update(operation, call)
 }
 
 /// The order in which a container returns its values.
@@ -165,68 +150,49 @@ impl<D: Discipline> Container<D> {
                 let insert = |state: D::State, value| state.inserted(value);
                 Ok(Container { initial: values.iter().fold(D::State::default(), insert) })
             }
-            _ => Err(shape::wrong_initial(
-                D::VOCABULARY.model.name,
-                "values, such as [1 2]",
-                initial,
-            )),
+            _ => Err(D::VOCABULARY.model.wrong_initial("values, such as [1 2]", initial)),
         }
+    }
+
+    /// Returns the checker for a container with any initial values.
+    pub(super) fn open(_: &[Operation<'_>]) -> Linearizable {
+        let empty = Container::<D> { initial: D::State::default() };
+        inference::open(empty, (D::State::default(), None), learn::<D>)
     }
 }
 
-impl<D: Discipline> Container<D> {
-    /// Returns the checker for a container with any initial values.
-    pub(super) fn open(_: &[Operation<'_>]) -> Linearizable {
-        let unknown = Belief::Partial((D::State::default(), None));
-        inference::open(Container::<D> { initial: D::State::default() }, vec![unknown])
-    }
-}
+/// The inserted values that remain, besides any number of initial ones; and the greatest value that
+/// was removed.
+type Partial<S> = (S, Option<Value>);
 
 /// An initial value that no removal returns is never needed, so this assumes only those that are
 /// returned.
-impl<D: Discipline> Open for Container<D> {
-    /// The inserted values that remain, besides any number of initial ones; and the greatest value
-    /// that was removed.
-    type Partial = (D::State, Option<Value>);
-
-    fn learn(
-        &self,
-        partial: &Self::Partial,
-        call: &ContainerCall,
-    ) -> Vec<Belief<D::State, Self::Partial>> {
-        let (inserted, greatest) = partial;
-        let removed = match call {
-            ContainerCall::Insert(value) => {
-                return vec![Belief::Partial((inserted.inserted(value), greatest.clone()))];
-            }
-            ContainerCall::Empty => {
-                return self.step(inserted, call).map(Belief::Exact).into_iter().collect();
-            }
-            ContainerCall::Remove(value) => Some(value),
-            ContainerCall::RemoveAny => inserted.next(),
-        };
-        let with = |inserted: D::State| {
-            Belief::Partial((inserted, greatest.as_ref().max(removed).cloned()))
-        };
-        let of_initial = match call {
-            ContainerCall::Remove(value)
-                if D::may_remove_initial(inserted, greatest.as_ref(), value) =>
-            {
-                Some(with(inserted.clone()))
-            }
-            ContainerCall::Remove(_)
-            | ContainerCall::RemoveAny
-            | ContainerCall::Insert(_)
-            | ContainerCall::Empty => None,
-        };
-        match self.step(inserted, call) {
-            Some(rest) if D::INITIAL_GO_FIRST => {
-                of_initial.into_iter().chain([Belief::Exact(rest)]).collect()
-            }
-            // Taking the inserted copy is never worse: an initial copy can still be assumed later.
-            Some(rest) => vec![with(rest)],
-            None => of_initial.into_iter().collect(),
+fn learn<D: Discipline>(
+    (inserted, greatest): &Partial<D::State>,
+    call: &ContainerCall,
+) -> Vec<Belief<D::State, Partial<D::State>>> {
+    let (removed, rest, may_be_initial) = match call {
+        ContainerCall::Insert(value) => {
+            return vec![Belief::Partial((inserted.inserted(value), greatest.clone()))];
         }
+        ContainerCall::Empty if inserted.next().is_some() => return Vec::new(),
+        ContainerCall::Empty => return vec![Belief::Exact(inserted.clone())],
+        ContainerCall::Remove(value) => {
+            let may_be_initial = D::may_remove_initial(inserted, greatest.as_ref(), value);
+            (Some(value), D::remove(inserted, value), may_be_initial)
+        }
+        ContainerCall::RemoveAny => (inserted.next(), inserted.without_next(), false),
+    };
+    let with =
+        |inserted: D::State| Belief::Partial((inserted, greatest.as_ref().max(removed).cloned()));
+    let of_initial = may_be_initial.then(|| with(inserted.clone()));
+    match rest {
+        Some(rest) if D::INITIAL_GO_FIRST => {
+            of_initial.into_iter().chain([Belief::Exact(rest)]).collect()
+        }
+        // Taking the inserted copy is never worse: an initial copy can still be assumed later.
+        Some(rest) => vec![with(rest)],
+        None => of_initial.into_iter().collect(),
     }
 }
 

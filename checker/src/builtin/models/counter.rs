@@ -24,14 +24,14 @@ use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property, Time,
 };
-use crate::builtin::inference::{self, Belief, Open};
+use crate::builtin::inference::{self, Belief};
 use crate::linearizable::Linearizable;
 use crate::types::class::{Class, Role};
 use crate::types::initial::Candidates;
 use crate::types::model::{Meaning, Model, ModelError};
 
 pub(crate) static COUNTER: Declaration = Declaration {
-    name: NAME,
+    name: "counter",
     description: "a number: add, read, add-and-get; --initial NUMBER (default: 0)",
     functions: &[
         Function::update(&["add"]),
@@ -50,7 +50,7 @@ pub(crate) static COUNTER: Declaration = Declaration {
             Candidates::guesses(initial_totals(operations).into_iter().map(Value::Int))
         },
         is_plausible: |_, total| total.as_int() > Some(0),
-        open: Some(|_| inference::open(Counter::default(), vec![Belief::Partial(())])),
+        open: Some(|_| inference::open(Counter::default(), (), learn)),
     },
     time: Time::Order,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&REGISTER] },
@@ -60,8 +60,6 @@ pub(crate) static COUNTER: Declaration = Declaration {
     },
     not_checked: &[],
 };
-
-const NAME: &str = "counter";
 
 /// A call on a counter, with its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -88,7 +86,7 @@ impl Counter {
         match initial {
             Value::Nil => Ok(Counter::default()),
             Value::Int(number) => Ok(Counter { initial: *number, only_grows: false }),
-            _ => Err(shape::wrong_initial(NAME, "a number", initial)),
+            _ => Err(COUNTER.wrong_initial("a number", initial)),
         }
     }
 }
@@ -99,18 +97,7 @@ fn amount(operation: &Operation, sign: i64) -> Result<i64, ModelError> {
         Value::Nil => Some(sign),
         value => value.as_int().and_then(|number| number.checked_mul(sign)),
     };
-    amount.ok_or_else(|| shape::wrong_argument(NAME, operation, "a 64-bit integer or nil"))
-}
-
-fn read_meaning(operation: &Operation) -> Result<Meaning<CounterCall>, ModelError> {
-    match operation.completion() {
-        Completion::Ok { value: Value::Nil, .. } => Ok(Meaning::Completed(CounterCall::Total(0))),
-        Completion::Fail { .. } | Completion::Info { .. } => Ok(Meaning::Nothing),
-        Completion::Ok { value, .. } => match value.as_int() {
-            Some(total) => Ok(Meaning::Completed(CounterCall::Total(total))),
-            None => Err(shape::wrong_result(NAME, operation, "a 64-bit integer", value)),
-        },
-    }
+    amount.ok_or_else(|| COUNTER.wrong_argument(operation, "a 64-bit integer or nil"))
 }
 
 fn add_and_get_meaning(
@@ -121,8 +108,8 @@ fn add_and_get_meaning(
     let is_amount = |number: &Value| {
         number.as_int().and_then(|number| number.checked_mul(sign)) == Some(amount)
     };
-    let Completion::Ok { value, .. } = operation.completion() else {
-        return Ok(shape::of_update(operation.completion(), CounterCall::Add(amount)));
+    let Some(value) = operation.result() else {
+        return Ok(shape::of_update(operation, CounterCall::Add(amount)));
     };
     let total = match value.as_sequence() {
         Some([added, total]) if is_amount(added) => total,
@@ -131,7 +118,7 @@ fn add_and_get_meaning(
     match total {
         Value::Int(total) => Ok(Meaning::Completed(CounterCall::AddAndTotal(amount, *total))),
         Value::Nil => Ok(Meaning::Completed(CounterCall::Add(amount))),
-        _ => Err(shape::wrong_result(NAME, operation, "a 64-bit integer or [added total]", value)),
+        _ => Err(COUNTER.wrong_result(operation, "a 64-bit integer or [added total]", value)),
     }
 }
 
@@ -140,7 +127,7 @@ impl Model for Counter {
     type Call = CounterCall;
 
     fn name(&self) -> &str {
-        NAME
+        COUNTER.name
     }
 
     fn init(&self) -> i128 {
@@ -156,15 +143,16 @@ impl Model for Counter {
     }
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<CounterCall>, ModelError> {
-        let add = |sign| {
-            Ok(shape::of_update(operation.completion(), CounterCall::Add(amount(operation, sign)?)))
-        };
+        let add =
+            |sign| Ok(shape::of_update(operation, CounterCall::Add(amount(operation, sign)?)));
         match operation.f() {
             "add" | "increment" => add(1),
             "decrement" => add(-1),
             "add-and-get" | "increment-and-get" => add_and_get_meaning(operation, 1),
             "decrement-and-get" => add_and_get_meaning(operation, -1),
-            "read" => read_meaning(operation),
+            "read" => shape::of_result(&COUNTER, operation, "a 64-bit integer", |total| {
+                Some(CounterCall::Total(if total.is_nil() { 0 } else { total.as_int()? }))
+            }),
             _ => Err(COUNTER.unknown_function(operation)),
         }
     }
@@ -226,18 +214,14 @@ impl Model for Counter {
     }
 }
 
-impl Open for Counter {
-    /// Until a result shows the total, nothing is known about it.
-    type Partial = ();
-
-    fn learn(&self, (): &(), call: &CounterCall) -> Vec<Belief<i128, ()>> {
-        vec![match *call {
-            CounterCall::Add(_) => Belief::Partial(()),
-            CounterCall::Total(total) | CounterCall::AddAndTotal(_, total) => {
-                Belief::Exact(total.into())
-            }
-        }]
-    }
+/// Until a result shows the total, nothing is known about it.
+fn learn((): &(), call: &CounterCall) -> Vec<Belief<i128, ()>> {
+    vec![match *call {
+        CounterCall::Add(_) => Belief::Partial(()),
+        CounterCall::Total(total) | CounterCall::AddAndTotal(_, total) => {
+            Belief::Exact(total.into())
+        }
+    }]
 }
 
 /// Returns some initial values of a counter that could explain the first total that an operation

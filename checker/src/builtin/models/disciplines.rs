@@ -35,11 +35,7 @@ pub(crate) static QUEUE: Declaration = Declaration {
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::Plain,
-    inference: Inference::Candidates {
-        candidates: |operations| preexisting::guess(preexisting::required(operations)),
-        is_plausible: |operations, _| preexisting::is_shown_early(operations),
-        open: Some(Queue::open),
-    },
+    inference: preexisting::inference(Queue::open),
     time: Time::Order,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[] },
     property: Property::Linearizable {
@@ -56,9 +52,6 @@ pub(crate) static STACK: Declaration = Declaration {
         Function::update(&["push", "enqueue"]),
         Function::query(&["pop", "dequeue"]).with_mode(Mode::ReadWrite),
     ],
-    fields: &[],
-    keys: Keys::Independent,
-    initial: InitialValue::Plain,
     inference: Inference::Candidates {
         candidates: |operations| {
             preexisting::guess(preexisting::required(operations).into_iter().rev().collect())
@@ -66,13 +59,12 @@ pub(crate) static STACK: Declaration = Declaration {
         is_plausible: |operations, _| preexisting::is_shown_early(operations),
         open: Some(Stack::open),
     },
-    time: Time::Order,
     detection: Detection::IfItFits { only_if: only_pushes_and_pops, yields_to: &[] },
     property: Property::Linearizable {
         start: |initial| Stack::with_initial(initial).map(Linearizable::new),
         levels: Levels::None,
     },
-    not_checked: &[],
+    ..QUEUE
 };
 
 pub(crate) static PRIORITY_QUEUE: Declaration = Declaration {
@@ -82,21 +74,13 @@ pub(crate) static PRIORITY_QUEUE: Declaration = Declaration {
         Function::update(&["insert", "enqueue"]),
         Function::query(&["remove-min", "dequeue"]).with_mode(Mode::ReadWrite),
     ],
-    fields: &[],
-    keys: Keys::Independent,
-    initial: InitialValue::Plain,
-    inference: Inference::Candidates {
-        candidates: |operations| preexisting::guess(preexisting::required(operations)),
-        is_plausible: |operations, _| preexisting::is_shown_early(operations),
-        open: Some(PriorityQueue::open),
-    },
-    time: Time::Order,
+    inference: preexisting::inference(PriorityQueue::open),
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&QUEUE] },
     property: Property::Linearizable {
         start: |initial| PriorityQueue::with_initial(initial).map(Linearizable::new),
         levels: Levels::None,
     },
-    not_checked: &[],
+    ..QUEUE
 };
 
 pub(crate) static BAG: Declaration = Declaration {
@@ -106,21 +90,13 @@ pub(crate) static BAG: Declaration = Declaration {
         Function::update(&["add", "enqueue"]),
         Function::query(&["remove", "dequeue"]).with_mode(Mode::ReadWrite),
     ],
-    fields: &[],
-    keys: Keys::Independent,
-    initial: InitialValue::Plain,
-    inference: Inference::Candidates {
-        candidates: |operations| preexisting::guess(preexisting::required(operations)),
-        is_plausible: |operations, _| preexisting::is_shown_early(operations),
-        open: Some(Bag::open),
-    },
-    time: Time::Order,
+    inference: preexisting::inference(Bag::open),
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&QUEUE] },
     property: Property::Linearizable {
         start: |initial| Bag::with_initial(initial).map(Linearizable::new),
         levels: Levels::None,
     },
-    not_checked: &[],
+    ..QUEUE
 };
 
 /// Returns whether the functions are those that are common for both queues and stacks.

@@ -19,7 +19,7 @@
 //!
 //! The initial value is the value of the register.
 
-use labrys_history::{Completion, Operation, Value};
+use labrys_history::{Operation, Value};
 
 use super::locks::MUTEX;
 use super::locks_exclude::LocksExclude;
@@ -60,7 +60,7 @@ pub(crate) static FENCED_REGISTER: Declaration = Declaration {
     },
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&MUTEX, &REGISTER] },
     property: Property::Linearizable {
-        start: |initial| Ok(Linearizable::new(FencedRegister::new(initial.clone()))),
+        start: |initial| Ok(Linearizable::new(FencedRegister { initial: initial.clone() })),
         levels: Levels::None,
     },
     not_checked: &[],
@@ -104,14 +104,6 @@ pub struct FencedRegister {
     initial: Value,
 }
 
-impl FencedRegister {
-    /// Returns a fenced register that initially holds `initial`.
-    #[must_use]
-    pub fn new(initial: Value) -> FencedRegister {
-        FencedRegister { initial }
-    }
-}
-
 impl FencedState {
     fn allows(&self, token: i64) -> bool {
         token > self.token || (token == self.token && self.is_held)
@@ -136,37 +128,23 @@ impl Model for FencedRegister {
     }
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<FencedCall>, ModelError> {
-        let wrong = |expected| shape::wrong_argument(FENCED_REGISTER.name, operation, expected);
-        match (operation.f(), operation.completion()) {
-            ("acquire", Completion::Ok { value, .. }) => match value.as_int() {
-                Some(token) => Ok(Meaning::Completed(FencedCall::Acquire(token))),
-                None => Err(shape::wrong_result(
-                    FENCED_REGISTER.name,
-                    operation,
-                    "a token, which is a number",
-                    value,
-                )),
-            },
-            ("write-if-held", completion) => match operation.value().as_sequence() {
+        const TOKEN: &str = "a token, which is a number";
+        let wrong = |expected| FENCED_REGISTER.wrong_argument(operation, expected);
+        match operation.f() {
+            "acquire" => shape::of_result(&FENCED_REGISTER, operation, TOKEN, |token| {
+                token.as_int().map(FencedCall::Acquire)
+            }),
+            "write-if-held" => match operation.value().as_sequence() {
                 Some([Value::Int(token), value]) => {
-                    Ok(shape::of_update(completion, FencedCall::Write(*token, value.clone())))
+                    Ok(shape::of_update(operation, FencedCall::Write(*token, value.clone())))
                 }
                 _ => Err(wrong("[token value]")),
             },
-            ("release", completion) => {
-                let token = operation
-                    .value()
-                    .as_int()
-                    .ok_or_else(|| wrong("a token, which is a number"))?;
-                Ok(match completion {
-                    Completion::Ok { .. } => Meaning::Completed(FencedCall::Release(token)),
-                    Completion::Fail { .. } | Completion::Info { .. } => Meaning::Nothing,
-                })
+            "release" => {
+                let token = operation.value().as_int().ok_or_else(|| wrong(TOKEN))?;
+                Ok(shape::of_success(operation, |_| FencedCall::Release(token)))
             }
-            ("read", Completion::Ok { value, .. }) => {
-                Ok(Meaning::Completed(FencedCall::Read(value.clone())))
-            }
-            ("acquire" | "read", _) => Ok(Meaning::Nothing),
+            "read" => Ok(shape::of_success(operation, |value| FencedCall::Read(value.clone()))),
             _ => Err(FENCED_REGISTER.unknown_function(operation)),
         }
     }

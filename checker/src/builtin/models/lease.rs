@@ -33,9 +33,8 @@
 //! allows is legal, because a lease may expire at any moment.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 
-use labrys_history::{Completion, Operation, Value};
+use labrys_history::{Operation, Value};
 
 use super::lease_ttl::LeaseTtl;
 use super::register::REGISTER;
@@ -43,9 +42,8 @@ use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property, Time,
 };
-use crate::builtin::inference::{self, Belief, Open};
+use crate::builtin::inference;
 use crate::linearizable::Linearizable;
-use crate::types::initial::Candidates;
 use crate::types::model::{Meaning, Model, ModelError};
 
 pub(crate) static LEASE: Declaration = Declaration {
@@ -62,11 +60,7 @@ pub(crate) static LEASE: Declaration = Declaration {
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::None,
-    inference: Inference::Candidates {
-        candidates: |_| Candidates::guesses([]),
-        is_plausible: |_, _| false,
-        open: Some(open_lease),
-    },
+    inference: Inference::by_search(open_lease),
     time: Time::Durations(|| Box::new(LeaseTtl)),
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&REGISTER] },
     property: Property::Linearizable {
@@ -77,7 +71,7 @@ pub(crate) static LEASE: Declaration = Declaration {
 };
 
 /// The error of an operation on a lease that is not live.
-const LEASE_UNKNOWN: &str = "lease-unknown";
+pub(super) const LEASE_UNKNOWN: &str = "lease-unknown";
 
 /// Stands for the lease of a value that the key held before the history began.
 const EARLIER_LEASE: i64 = i64::MIN;
@@ -170,11 +164,7 @@ impl Lease {
     pub fn with_initial(initial: &Value) -> Result<Lease, ModelChoiceError> {
         match initial {
             Value::Nil => Ok(Lease::default()),
-            _ => Err(shape::wrong_initial(
-                LEASE.name,
-                "none: no key exists before it is put",
-                initial,
-            )),
+            _ => Err(LEASE.wrong_initial("none: no key exists before it is put", initial)),
         }
     }
 }
@@ -189,10 +179,7 @@ pub(crate) fn granted(value: &Value) -> Option<(i64, i64)> {
 
 /// Returns the lease that a successful `grant` has returned.
 fn new_lease(operation: &Operation) -> Option<i64> {
-    match operation.completion() {
-        Completion::Ok { value, .. } if operation.f() == "grant" => Some(granted(value)?.0),
-        _ => None,
-    }
+    if operation.f() == "grant" { Some(granted(operation.result()?)?.0) } else { None }
 }
 
 /// Refuses a history in which a key has the lease of another key, because keys are checked one by
@@ -216,7 +203,7 @@ pub(super) fn refuse_shared_leases(operations: &[Operation]) -> Result<(), Model
     });
     let expected =
         "a lease that was granted on the same key (give each key leases and IDs of its own)";
-    shared.map_or(Ok(()), |operation| Err(shape::wrong_argument(LEASE.name, operation, expected)))
+    shared.map_or(Ok(()), |operation| Err(LEASE.wrong_argument(operation, expected)))
 }
 
 /// Returns the lease in the argument of a `put`, `keep-alive` or `revoke`.
@@ -231,32 +218,14 @@ pub(crate) fn lease_of(operation: &Operation) -> Option<i64> {
     }
 }
 
-/// Returns whether the operation failed with `lease-unknown`.
-pub(crate) fn is_unknown(completion: &Completion) -> bool {
-    matches!(completion, Completion::Fail { error, .. } if shape::is_text(*error, LEASE_UNKNOWN))
-}
-
-fn grant_meaning(model: &Lease, operation: &Operation) -> Result<Meaning<LeaseCall>, ModelError> {
-    match operation.completion() {
-        Completion::Ok { value, .. } => match granted(value) {
-            Some((lease, _)) => Ok(Meaning::Completed(LeaseCall::Grant(lease))),
-            None => {
-                Err(shape::wrong_result(LEASE.name, operation, "[lease ttl], two numbers", value))
-            }
-        },
-        Completion::Info { .. } if !model.unreturned.is_empty() => {
-            Ok(Meaning::Crashed(LeaseCall::GrantUnnamed))
-        }
-        Completion::Fail { .. } | Completion::Info { .. } => Ok(Meaning::Nothing),
-    }
-}
-
 /// Interprets an operation on `lease`. `call` is what the operation means if it succeeds.
 fn with_lease(operation: &Operation, lease: i64, call: LeaseCall) -> Meaning<LeaseCall> {
-    match operation.completion() {
-        completion if is_unknown(&completion) => Meaning::Completed(LeaseCall::Unknown(lease)),
-        Completion::Info { .. } if matches!(call, LeaseCall::KeepAlive(_)) => Meaning::Nothing,
-        completion => shape::of_update(completion, call),
+    if shape::failed_with(operation, LEASE_UNKNOWN) {
+        Meaning::Completed(LeaseCall::Unknown(lease))
+    } else if operation.is_unknown() && matches!(call, LeaseCall::KeepAlive(_)) {
+        Meaning::Nothing
+    } else {
+        shape::of_update(operation, call)
     }
 }
 
@@ -277,9 +246,14 @@ impl Model for Lease {
     }
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<LeaseCall>, ModelError> {
-        let wrong = |expected| shape::wrong_argument(LEASE.name, operation, expected);
+        let wrong = |expected| LEASE.wrong_argument(operation, expected);
         match operation.f() {
-            "grant" => grant_meaning(self, operation),
+            "grant" if operation.is_unknown() && !self.unreturned.is_empty() => {
+                Ok(Meaning::Crashed(LeaseCall::GrantUnnamed))
+            }
+            "grant" => shape::of_result(&LEASE, operation, "[lease ttl], two numbers", |result| {
+                Some(LeaseCall::Grant(granted(result)?.0))
+            }),
             "put" => match operation.value().as_sequence() {
                 Some([Value::Int(lease), value]) if !value.is_nil() => {
                     let call = LeaseCall::Put(*lease, value.clone());
@@ -299,12 +273,9 @@ impl Model for Lease {
                 };
                 Ok(with_lease(operation, lease, call))
             }
-            "read" => Ok(match operation.completion() {
-                Completion::Ok { value, .. } => Meaning::Completed(LeaseCall::Read(
-                    Some(value.clone()).filter(|value| !value.is_nil()),
-                )),
-                Completion::Fail { .. } | Completion::Info { .. } => Meaning::Nothing,
-            }),
+            "read" => Ok(shape::of_success(operation, |value| {
+                LeaseCall::Read((!value.is_nil()).then(|| value.clone()))
+            })),
             _ => Err(LEASE.unknown_function(operation)),
         }
     }
@@ -401,28 +372,12 @@ impl Model for Lease {
 /// lease of its own.
 fn open_lease(operations: &[Operation<'_>]) -> Linearizable {
     let model = Lease::of(operations);
-    let values: BTreeSet<_> = operations
-        .iter()
-        .filter_map(|operation| match operation.completion() {
-            Completion::Ok { value, .. } if operation.f() == "read" && !value.is_nil() => {
-                Some(value)
-            }
-            _ => None,
-        })
-        .collect();
+    let reads = operations.iter().filter(|operation| operation.f() == "read");
+    let values: BTreeSet<_> =
+        reads.filter_map(Operation::result).filter(|value| !value.is_nil()).collect();
     let keys = values.into_iter().map(|value| Some((value.clone(), EARLIER_LEASE))).chain([None]);
-    let start =
-        |key| Belief::Exact(Leased { key, earlier: model.unreturned.clone(), ..Leased::default() });
-    inference::open(model.clone(), keys.map(start).collect())
-}
-
-impl Open for Lease {
-    /// The possible states can all be listed.
-    type Partial = Infallible;
-
-    fn learn(&self, partial: &Infallible, _: &LeaseCall) -> Vec<Belief<Leased, Infallible>> {
-        match *partial {}
-    }
+    let start = |key| Leased { key, earlier: model.unreturned.clone(), ..Leased::default() };
+    inference::one_of(model.clone(), keys.map(start))
 }
 
 #[cfg(test)]

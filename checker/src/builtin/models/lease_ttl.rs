@@ -49,17 +49,19 @@
 //! A history without lease operations is valid, with the statistic `leases` at 0. O(n log n) for n
 //! operations.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use labrys_history::{Completion, History, Operation, Process, Value};
 use rustc_hash::FxHashSet;
 
-use crate::builtin::models::lease::{granted, is_unknown, lease_of, refuse_shared_leases};
+use crate::builtin::models::lease::{LEASE_UNKNOWN, granted, lease_of, refuse_shared_leases};
+use crate::builtin::models::shape::failed_with;
 use crate::run::invariants::disturbances::Disturbances;
 use crate::run::invariants::verdict;
 use crate::support::sort::sort_by_numbers;
 use crate::types::checker::{CheckError, Checker, Context};
-use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, UnknownKind, Validity};
+use crate::types::verdict::{Anomaly, Broken, CheckVerdict, Evidence, UnknownKind, Validity};
 
 /// Maximum drift between the clocks of the harness and the nodes.
 pub const DRIFT_PERCENT: u64 = 1;
@@ -108,8 +110,8 @@ struct LeaseState {
 /// The observations of one key.
 #[derive(Debug, Default)]
 struct KeyState {
-    /// Sorted by lease id.
-    leases: Vec<(i64, LeaseState)>,
+    /// By ID.
+    leases: BTreeMap<i64, LeaseState>,
     /// Leases that the key may have been put with. Only the first two are kept.
     put_with: Vec<i64>,
     /// Completion time of the first successful put.
@@ -131,16 +133,15 @@ fn lower_to(minimum: &mut Option<u64>, ns: u64) {
 
 impl KeyState {
     fn record(&mut self, operation: &Operation<'_>) {
-        let completion = operation.completion();
-        let has_failed = matches!(completion, Completion::Fail { .. });
-        let is_ok = matches!(completion, Completion::Ok { .. });
-        match (operation.f(), completion) {
+        let has_failed = operation.has_failed();
+        let is_ok = operation.is_ok();
+        match (operation.f(), operation.completion()) {
             ("grant", Completion::Ok { value, .. }) => {
                 let (Some((lease, ttl_ms)), Some(span)) = (granted(value), Span::of(operation))
                 else {
                     return;
                 };
-                let state = self.state(lease);
+                let state = self.leases.entry(lease).or_default();
                 state.ttl_ns = Some(u64::try_from(ttl_ms).unwrap_or(0).saturating_mul(1_000_000));
                 state.promises.push(span);
             }
@@ -174,22 +175,14 @@ impl KeyState {
                 lower_to(&mut self.put_ns, span.to_ns);
             }
         }
-        let state = self.state(lease);
+        let state = self.leases.entry(lease).or_default();
         match operation.f() {
-            _ if is_unknown(&completion) => state.unknown.extend(Span::of(operation)),
+            _ if failed_with(operation, LEASE_UNKNOWN) => state.unknown.extend(Span::of(operation)),
             "keep-alive" if is_ok => state.promises.extend(Span::of(operation)),
             "keep-alive" if !has_failed => state.has_unknown_keep_alive = true,
             "revoke" if !has_failed => lower_to(&mut state.revoked_ns, operation.invoke_time_ns()),
             _ => {}
         }
-    }
-
-    fn state(&mut self, lease: i64) -> &mut LeaseState {
-        let position = self.leases.partition_point(|(other, _)| *other < lease);
-        if self.leases.get(position).is_none_or(|(other, _)| *other != lease) {
-            self.leases.insert(position, (lease, LeaseState::default()));
-        }
-        &mut self.leases[position].1
     }
 
     /// Returns the key's lease if all puts of the key used the same lease.
@@ -214,12 +207,6 @@ impl KeyState {
     }
 }
 
-struct Violation {
-    anomaly: Anomaly,
-    what: String,
-    events: Vec<u64>,
-}
-
 /// Returns the guaranteed lifetime of a lease from the invocation of its promise.
 pub(super) fn guaranteed_ns(ttl_ns: u64) -> u64 {
     ttl_ns - ttl_ns.saturating_mul(DRIFT_PERCENT) / 100
@@ -235,10 +222,9 @@ struct Updates {
 
 impl Updates {
     fn of(history: &History) -> Updates {
-        let is_update = |operation: &Operation<'_>| {
-            operation.f() != "read" && matches!(operation.completion(), Completion::Ok { .. })
-        };
-        let updates = history.operations().into_iter().filter(is_update);
+        let updates = history
+            .each_operation()
+            .filter(|operation| operation.f() != "read" && operation.is_ok());
         let mut spans: Vec<Span> = updates.filter_map(|operation| Span::of(&operation)).collect();
         spans.sort_unstable();
         let mut first_to_ns: Vec<u64> = spans.iter().map(|span| span.to_ns).collect();
@@ -268,7 +254,7 @@ fn early_expiry(
     state: &LeaseState,
     faults: &Disturbances,
     checked: &mut u64,
-) -> Option<Violation> {
+) -> Option<Broken> {
     let ttl_ns = state.ttl_ns.or(key.requested_ttl_ns)?;
     let mut promises = state.promises.clone();
     if state.ttl_ns.is_none() && key.put_ns.is_some() && key.sole_lease() == Some(lease) {
@@ -292,11 +278,11 @@ fn early_expiry(
                 milliseconds(passed_ns),
                 milliseconds(ttl_ns)
             );
-            return Some(Violation {
-                anomaly: Anomaly::EarlyExpiry,
+            return Some(Broken::new(
+                Anomaly::EarlyExpiry,
                 what,
-                events: promise.events.into_iter().chain(end.events).collect(),
-            });
+                [promise.events, end.events].concat(),
+            ));
         }
     }
     None
@@ -311,7 +297,7 @@ fn missing_expiry(
     faults: &Disturbances,
     leaders_ns: &[u64],
     updates: &Updates,
-) -> Option<Violation> {
+) -> Option<Broken> {
     if state.has_unknown_keep_alive || key.sole_lease() != Some(lease) {
         return None;
     }
@@ -344,11 +330,7 @@ fn missing_expiry(
         EXPIRY_GRACE.as_secs(),
         milliseconds(ttl_ns)
     );
-    Some(Violation {
-        anomaly: Anomaly::LateExpiry,
-        what,
-        events: first.events.into_iter().chain(second.events).collect(),
-    })
+    Some(Broken::new(Anomaly::LateExpiry, what, [first.events, second.events].concat()))
 }
 
 impl Checker for LeaseTtl {
@@ -365,7 +347,7 @@ impl Checker for LeaseTtl {
         let mut leases = 0_u64;
         let mut promises = 0_u64;
         let mut checked = 0_u64;
-        let mut violations: Vec<Violation> = Vec::new();
+        let mut violations: Vec<Broken> = Vec::new();
         let mut lacks_ttl = false;
         let mut suspicions = Vec::new();
         for (_, operations) in history.by_key() {
@@ -392,9 +374,7 @@ impl Checker for LeaseTtl {
         sort_by_numbers(&mut violations, |violation| {
             (violation.events.last().copied().unwrap_or(0), 0)
         });
-        let violations = violations
-            .into_iter()
-            .map(|Violation { anomaly, what, events }| Evidence::broken(anomaly, what, events));
+        let violations = violations.into_iter().map(Evidence::Broken);
         let counts = vec![
             ("leases", leases.into()),
             ("promises", promises.into()),
@@ -404,8 +384,7 @@ impl Checker for LeaseTtl {
             lacks_ttl.then(|| "the expiry of leases whose TTL no grant has returned".to_owned());
         let mut verdict = verdict(self.name(), counts, violations.collect());
         verdict.not_checked.extend(gap);
-        if let (Validity::Valid, Some(Violation { what, .. })) =
-            (verdict.validity, suspicions.first())
+        if let (Validity::Valid, Some(Broken { what, .. })) = (verdict.validity, suspicions.first())
         {
             verdict.validity = Validity::Unknown(UnknownKind::Incomplete);
             verdict.reason =

@@ -10,7 +10,7 @@
 //!
 //! The initial value is a vector or list, and is empty by default.
 
-use labrys_history::{Completion, Operation, Value};
+use labrys_history::{Operation, Value};
 
 use super::register::REGISTER;
 use super::register_call::RegisterCall;
@@ -26,7 +26,7 @@ use crate::types::initial::Candidates;
 use crate::types::model::{Meaning, Model, ModelError};
 
 pub(crate) static LIST: Declaration = Declaration {
-    name: NAME,
+    name: "list",
     description: "append, read; --initial ELEMENTS (default: [])",
     functions: &[Function::update(&["append"]), Function::query(&["read"])],
     fields: &[],
@@ -54,7 +54,6 @@ fn candidates(operations: &[Operation<'_>]) -> Candidates {
     register_initial::candidates(&TimedCall::all(&List::default(), operations, on_register))
 }
 
-const NAME: &str = "list";
 /// Explanations show lists up to this length in full.
 const SHOWN_WHOLE: usize = 12;
 
@@ -93,7 +92,7 @@ impl List {
         match initial.as_sequence() {
             None if initial.is_nil() => Ok(List::default()),
             Some(elements) => Ok(List { initial: Value::vector(elements.to_vec()) }),
-            None => Err(shape::wrong_initial(NAME, "elements, such as [1 2]", initial)),
+            None => Err(LIST.wrong_initial("elements, such as [1 2]", initial)),
         }
     }
 }
@@ -103,7 +102,7 @@ impl Model for List {
     type Call = ListCall;
 
     fn name(&self) -> &str {
-        NAME
+        LIST.name
     }
 
     fn init(&self) -> Chain<Value> {
@@ -111,20 +110,17 @@ impl Model for List {
     }
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<ListCall>, ModelError> {
-        match (operation.f(), operation.completion()) {
-            ("append", completion) => {
-                Ok(shape::of_update(completion, ListCall::Append(operation.value().clone())))
+        match operation.f() {
+            "append" => {
+                Ok(shape::of_update(operation, ListCall::Append(operation.value().clone())))
             }
-            ("read", Completion::Ok { value: Value::Nil, .. }) => {
-                Ok(Meaning::Completed(ListCall::Read(Value::vector([]))))
-            }
-            ("read", Completion::Ok { value, .. }) => {
-                let (Value::Vector(elements) | Value::List(elements)) = value else {
-                    return Err(shape::wrong_result(NAME, operation, "a vector or list", value));
-                };
-                Ok(Meaning::Completed(ListCall::Read(Value::Vector(elements.clone()))))
-            }
-            ("read", _) => Ok(Meaning::Nothing),
+            "read" => shape::of_result(&LIST, operation, "a vector or list", |read| match read {
+                Value::Nil => Some(ListCall::Read(Value::vector([]))),
+                Value::Vector(elements) | Value::List(elements) => {
+                    Some(ListCall::Read(Value::Vector(elements.clone())))
+                }
+                _ => None,
+            }),
             _ => Err(LIST.unknown_function(operation)),
         }
     }

@@ -34,7 +34,6 @@
 //! choice too.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashSet;
@@ -44,7 +43,7 @@ use crate::builtin::declaration::{
     Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode,
     Property, Returns, Time,
 };
-use crate::builtin::inference::{self, Belief, Open};
+use crate::builtin::inference;
 use crate::linearizable::Linearizable;
 use crate::types::anomaly::Anomaly;
 use crate::types::class::{Class, Role};
@@ -85,22 +84,14 @@ pub(crate) static MUTEX: Declaration = Declaration {
 pub(crate) static REENTRANT_MUTEX: Declaration = Declaration {
     name: "reentrant-mutex",
     description: "acquire, release, by the holder; --initial {:limit N} (default: no limit)",
-    functions: &[ACQUIRE, RELEASE],
-    fields: &[],
-    keys: Keys::Independent,
     initial: InitialValue::Map,
-    inference: Inference::Candidates {
-        candidates: |_| Candidates::guesses([]),
-        is_plausible: |_, _| false,
-        open: Some(open_reentrant_mutex),
-    },
-    time: Time::Order,
+    inference: Inference::by_search(open_reentrant_mutex),
     detection: Detection::Never,
     property: Property::Linearizable {
         start: |initial| Lock::reentrant_mutex(initial).map(Linearizable::new),
         levels: Levels::None,
     },
-    not_checked: &[],
+    ..MUTEX
 };
 
 pub(crate) static SEMAPHORE: Declaration = Declaration {
@@ -110,18 +101,14 @@ pub(crate) static SEMAPHORE: Declaration = Declaration {
         Function::update(&["acquire"]).requiring(&[]).with_mode(Mode::Conditional),
         Function::update(&["release"]).requiring(&[]).with_mode(Mode::Conditional),
     ],
-    fields: &[],
-    keys: Keys::Independent,
-    initial: InitialValue::Plain,
     // The initial value is a capacity, and an unknown capacity would allow any number of holders.
     inference: Inference::Refused,
-    time: Time::Order,
     detection: Detection::IfItFits { only_if: may_have_permits, yields_to: &[] },
     property: Property::Linearizable {
         start: |initial| Lock::semaphore(initial).map(Linearizable::new),
         levels: Levels::None,
     },
-    not_checked: &[],
+    ..MUTEX
 };
 
 pub(crate) static FENCED_LOCK: Declaration = Declaration {
@@ -134,15 +121,7 @@ pub(crate) static FENCED_LOCK: Declaration = Declaration {
             .with_mode(Mode::Conditional),
         RELEASE,
     ],
-    fields: &[],
-    keys: Keys::Independent,
-    initial: InitialValue::Plain,
-    inference: Inference::Candidates {
-        candidates: |_| Candidates::guesses([]),
-        is_plausible: |_, _| false,
-        open: Some(open_fenced_lock),
-    },
-    time: Time::Order,
+    inference: Inference::by_search(open_fenced_lock),
     detection: Detection::IfItFits {
         only_if: |operations| !may_have_permits(operations) && !is_plain(operations),
         yields_to: &[],
@@ -151,7 +130,7 @@ pub(crate) static FENCED_LOCK: Declaration = Declaration {
         start: |initial| Lock::fenced_lock(initial).map(Linearizable::new),
         levels: Levels::None,
     },
-    not_checked: &[],
+    ..MUTEX
 };
 
 /// The properties of a kind of lock.
@@ -237,7 +216,7 @@ impl Lock {
             Some("held") => 1,
             Some("free") => 0,
             None if initial.is_nil() => 0,
-            _ => return Err(shape::wrong_initial(MUTEX.name, "free or held", initial)),
+            _ => return Err(MUTEX.wrong_initial("free or held", initial)),
         };
         Ok(Lock { rules: &ANY_RELEASES, permits: 1, initial: Held { permits, ..Held::default() } })
     }
@@ -251,11 +230,7 @@ impl Lock {
             None if initial.is_nil() => u64::MAX,
             Some(limit @ 1..) => limit,
             _ => {
-                return Err(shape::wrong_initial(
-                    REENTRANT_MUTEX.name,
-                    "{:limit N} with N above 0",
-                    initial,
-                ));
+                return Err(REENTRANT_MUTEX.wrong_initial("{:limit N} with N above 0", initial));
             }
         };
         Ok(Lock { rules: &REENTRANT, permits, initial: Held::default() })
@@ -265,7 +240,7 @@ impl Lock {
         let permits = match (initial, initial.as_int().map(u64::try_from)) {
             (Value::Nil, _) => 1,
             (_, Some(Ok(permits))) => permits,
-            _ => return Err(shape::wrong_initial(SEMAPHORE.name, "a number of permits", initial)),
+            _ => return Err(SEMAPHORE.wrong_initial("a number of permits", initial)),
         };
         Ok(Lock { rules: &COUNTING, permits, initial: Held::default() })
     }
@@ -274,7 +249,7 @@ impl Lock {
         let token = match initial {
             Value::Nil => Some(i64::MIN),
             Value::Int(token) => Some(*token),
-            _ => return Err(shape::wrong_initial(FENCED_LOCK.name, "a number", initial)),
+            _ => return Err(FENCED_LOCK.wrong_initial("a number", initial)),
         };
         Ok(Lock { rules: &FENCED, permits: 1, initial: Held { token, ..Held::default() } })
     }
@@ -286,59 +261,10 @@ impl Lock {
             Value::Int(number) => u64::try_from(*number).ok().filter(|&number| number > 0),
             _ => None,
         };
-        permits.ok_or_else(|| {
-            shape::wrong_argument(self.rules.model.name, operation, "a positive number or nil")
-        })
+        permits
+            .ok_or_else(|| self.rules.model.wrong_argument(operation, "a positive number or nil"))
     }
-}
 
-/// Returns whether the results show that the lock knows its holder: an `acquire` returned a token,
-/// or a `release` failed with `not-holder`.
-fn shows_holders(operations: &[Operation]) -> bool {
-    operations.iter().any(|operation| match (operation.f(), operation.completion()) {
-        // 0 and 1 may be flags, so they are tokens only beside others, or with `--model`.
-        ("acquire", Completion::Ok { value, .. }) => {
-            !matches!(value, Value::Nil | Value::Int(0 | 1)) && value != operation.value()
-        }
-        ("release", Completion::Fail { error, .. }) => shape::is_text(error, "not-holder"),
-        _ => false,
-    })
-}
-
-/// Returns whether the results show no holders, and every `release` that did not fail came from a
-/// client that had acquired the lock. If so, tracking the holder would reveal no violation that
-/// `mutex` misses: each acquisition needs a release of the previous one, and only the holder
-/// releases. Jepsen's clients continue as new processes after an indeterminate operation, so if the
-/// history has one, this does not check which client a release came from.
-fn is_plain(operations: &[Operation]) -> bool {
-    let is_unknown =
-        |operation: &Operation| matches!(operation.completion(), Completion::Info { .. });
-    let mut held = FxHashSet::default();
-    let is_by_holder = |operation: &Operation| {
-        let holder = (operation.key().cloned(), shape::caller(operation));
-        match (operation.f(), operation.completion()) {
-            ("acquire", Completion::Ok { .. }) => {
-                held.insert(holder);
-                true
-            }
-            ("release", Completion::Ok { .. }) => held.remove(&holder),
-            _ => true,
-        }
-    };
-    !shows_holders(operations)
-        && (operations.iter().any(is_unknown) || operations.iter().all(is_by_holder))
-}
-
-/// Returns whether the history may be that of a semaphore: every argument is a number, and every
-/// result is nil or echoes the argument.
-fn may_have_permits(operations: &[Operation]) -> bool {
-    operations.iter().all(|operation| match operation.completion() {
-        Completion::Ok { value, .. } if !value.is_nil() && value != operation.value() => false,
-        _ => operation.value().as_int().is_some(),
-    })
-}
-
-impl Lock {
     /// Says who holds the lock, e.g. `held by 3`.
     fn occupancy(&self, held: &Held) -> String {
         let state = match (&held.client, held.permits) {
@@ -353,6 +279,50 @@ impl Lock {
         let token = shown.map_or_else(String::new, |token| format!(", last token {token}"));
         format!("{state}{token}")
     }
+}
+
+/// Returns whether the results show that the lock knows its holder: an `acquire` returned a token,
+/// or a `release` failed with `not-holder`.
+fn shows_holders(operations: &[Operation]) -> bool {
+    operations.iter().any(|operation| match (operation.f(), operation.completion()) {
+        // 0 and 1 may be flags, so they are tokens only beside others, or with `--model`.
+        ("acquire", Completion::Ok { value, .. }) => {
+            !matches!(value, Value::Nil | Value::Int(0 | 1)) && value != operation.value()
+        }
+        ("release", _) => shape::failed_with(operation, "not-holder"),
+        _ => false,
+    })
+}
+
+/// Returns whether the results show no holders, and every `release` that did not fail came from a
+/// client that had acquired the lock. If so, tracking the holder would reveal no violation that
+/// `mutex` misses: each acquisition needs a release of the previous one, and only the holder
+/// releases. Jepsen's clients continue as new processes after an indeterminate operation, so if the
+/// history has one, this does not check which client a release came from.
+fn is_plain(operations: &[Operation]) -> bool {
+    let mut held = FxHashSet::default();
+    let is_by_holder = |operation: &Operation| {
+        let holder = (operation.key().cloned(), shape::caller(operation));
+        match (operation.f(), operation.completion()) {
+            ("acquire", Completion::Ok { .. }) => {
+                held.insert(holder);
+                true
+            }
+            ("release", Completion::Ok { .. }) => held.remove(&holder),
+            _ => true,
+        }
+    };
+    !shows_holders(operations)
+        && (operations.iter().any(Operation::is_unknown) || operations.iter().all(is_by_holder))
+}
+
+/// Returns whether the history may be that of a semaphore: every argument is a number, and every
+/// result is nil or echoes the argument.
+fn may_have_permits(operations: &[Operation]) -> bool {
+    operations.iter().all(|operation| match operation.result() {
+        Some(value) if !value.is_nil() && value != operation.value() => false,
+        _ => operation.value().as_int().is_some(),
+    })
 }
 
 impl Model for Lock {
@@ -378,23 +348,17 @@ impl Model for Lock {
         let client = tracks_holder.then(|| shape::caller(operation));
         let call = LockCall { action, permits, client, token: None };
         let has_token = action == Action::Acquire && self.initial.token.is_some();
-        match operation.completion() {
-            Completion::Fail { error, .. }
-                if error_of_failure.is_some_and(|text| shape::is_text(error, text)) =>
-            {
+        match operation.result() {
+            None if error_of_failure.is_some_and(|error| shape::failed_with(operation, error)) => {
                 Ok(Meaning::Completed(LockCall { action: fails, ..call }))
             }
             // A completion that echoes its argument carries no token.
-            Completion::Ok { value, .. }
-                if has_token && !value.is_nil() && *value != *operation.value() =>
-            {
-                let wrong = || {
-                    shape::wrong_result(model.name, operation, "a token, which is a number", value)
-                };
+            Some(value) if has_token && !value.is_nil() && *value != *operation.value() => {
+                let wrong = || model.wrong_result(operation, "a token, which is a number", value);
                 let token = Some(value.as_int().ok_or_else(wrong)?);
                 Ok(Meaning::Completed(LockCall { token, ..call }))
             }
-            completion => Ok(shape::of_update(completion, call)),
+            _ => Ok(shape::of_update(operation, call)),
         }
     }
 
@@ -479,8 +443,8 @@ fn open_fenced_lock(operations: &[Operation<'_>]) -> Linearizable {
         operations.iter().map(shape::caller).chain([never_observed()]).collect();
     let held =
         callers.into_iter().map(|client| Held { permits: 1, client: Some(client), ..free.clone() });
-    let starts = held.chain([free.clone()]).map(Belief::Exact).collect();
-    inference::open(Lock { rules: &FENCED, permits: 1, initial: free }, starts)
+    let starts = held.chain([free.clone()]);
+    inference::one_of(Lock { rules: &FENCED, permits: 1, initial: free.clone() }, starts)
 }
 
 /// Returns the checker for a reentrant mutex without a limit that is free at first, or held any
@@ -499,8 +463,11 @@ fn open_reentrant_mutex(operations: &[Operation<'_>]) -> Linearizable {
             token: None,
         })
     });
-    let starts = held.chain([Held::default()]).map(Belief::Exact).collect();
-    inference::open(Lock { rules: &REENTRANT, permits: u64::MAX, initial: Held::default() }, starts)
+    let starts = held.chain([Held::default()]);
+    inference::one_of(
+        Lock { rules: &REENTRANT, permits: u64::MAX, initial: Held::default() },
+        starts,
+    )
 }
 
 /// Returns how far the releases among `operations` can ever be ahead of the acquisitions.
@@ -521,15 +488,6 @@ fn max_released(operations: &[Operation<'_>]) -> u64 {
         least = least.min(holds);
     }
     least.unsigned_abs()
-}
-
-impl Open for Lock {
-    /// The possible states can all be listed.
-    type Partial = Infallible;
-
-    fn learn(&self, partial: &Infallible, _: &LockCall) -> Vec<Belief<Held, Infallible>> {
-        match *partial {}
-    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@
 //!
 //! O(n log n) for n operations, if few processes hold a lock at a time.
 
-use labrys_history::{Completion, History, Operation, Process};
+use labrys_history::{History, Operation, Process};
 
 use super::lease_ttl::{Span, guaranteed_ns, milliseconds};
 use crate::run::invariants::disturbances::Disturbances;
@@ -37,12 +37,11 @@ struct Acquisition<'h> {
 
 impl<'h> Acquisition<'h> {
     fn of(operation: &Operation<'h>) -> Option<Acquisition<'h>> {
-        let Completion::Ok { value, .. } = operation.completion() else { return None };
         if operation.f() != "acquire" {
             return None;
         }
         let process = operation.process();
-        let token = value.as_int()?;
+        let token = operation.result()?.as_int()?;
         let span = Span::of(operation)?;
         let ttl_ns = u64::try_from(operation.value().as_int()?).ok()?.saturating_mul(1_000_000);
         let until_ns = span.from_ns.saturating_add(guaranteed_ns(ttl_ns));
@@ -53,10 +52,8 @@ impl<'h> Acquisition<'h> {
 /// Returns the acquisitions of one lock in invocation order.
 fn held<'h>(operations: &[Operation<'h>]) -> Vec<Acquisition<'h>> {
     let mut held: Vec<Acquisition<'h>> = operations.iter().filter_map(Acquisition::of).collect();
-    let has_effect =
-        |release: &&Operation<'h>| !matches!(release.completion(), Completion::Fail { .. });
     let releases =
-        operations.iter().filter(|operation| operation.f() == "release").filter(has_effect);
+        operations.iter().filter(|operation| operation.f() == "release" && !operation.has_failed());
     // The token and the invocation time of each release that may have taken effect.
     let mut released: Vec<(i64, u64)> = releases
         .filter_map(|release| Some((release.value().as_int()?, release.invoke_time_ns())))
@@ -119,7 +116,7 @@ impl Checker for LocksExclude {
                 next.token,
                 milliseconds(next.span.to_ns - holder.span.from_ns)
             );
-            let events = holder.span.events.into_iter().chain(next.span.events).collect();
+            let events = [holder.span.events, next.span.events].concat();
             violations.push(Evidence::broken(Anomaly::MutualExclusion, what, events));
         }
         Ok(verdict(self.name(), vec![("acquired", acquired.into())], violations))

@@ -32,7 +32,7 @@
 
 use std::collections::BTreeMap;
 
-use labrys_history::{Completion, Operation, Value};
+use labrys_history::{Operation, Value};
 use labrys_sort::InsertAll as _;
 use rustc_hash::FxHashSet;
 
@@ -47,7 +47,7 @@ use crate::types::initial::Candidates;
 use crate::types::model::{Meaning, Model, ModelError};
 
 pub(crate) static LOG: Declaration = Declaration {
-    name: NAME,
+    name: "log",
     description: "records with offsets: send, poll; --initial RECORDS or FIRST-OFFSET \
                   (default: [])",
     functions: &[Function::call(&["send"]), Function::call(&["poll"]).with_mode(Mode::Read)],
@@ -63,8 +63,6 @@ pub(crate) static LOG: Declaration = Declaration {
     },
     not_checked: &[],
 };
-
-const NAME: &str = "log";
 
 /// A call on a log, with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -92,7 +90,7 @@ impl Log {
     /// Parses `--initial`.
     pub fn with_initial(initial: &Value) -> Result<Log, ModelChoiceError> {
         let expected = "records, such as [1 2], or the first offset";
-        Log::parse(initial).ok_or_else(|| shape::wrong_initial(NAME, expected, initial))
+        Log::parse(initial).ok_or_else(|| LOG.wrong_initial(expected, initial))
     }
 
     fn parse(initial: &Value) -> Option<Log> {
@@ -228,27 +226,20 @@ fn send_meaning(
     echoes_argument: bool,
 ) -> Result<Meaning<LogCall>, ModelError> {
     let sent = |offset| LogCall::Send(operation.value().clone(), offset);
-    match operation.completion() {
-        Completion::Ok { value, .. } => {
-            let offset = match value.as_sequence() {
-                Some([at, record]) if *record == *operation.value() => offset(at),
-                _ if echoes_argument => None,
-                _ => offset(value),
-            };
-            let is_acknowledgement =
-                matches!(value, Value::Nil | Value::Bool(true)) || value == operation.value();
-            if offset.is_none() && !is_acknowledgement {
-                return Err(shape::wrong_result(
-                    NAME,
-                    operation,
-                    "an offset, or [offset value]",
-                    value,
-                ));
-            }
-            Ok(Meaning::Completed(sent(offset)))
-        }
-        completion => Ok(shape::of_update(completion, sent(None))),
+    let Some(value) = operation.result() else {
+        return Ok(shape::of_update(operation, sent(None)));
+    };
+    let offset = match value.as_sequence() {
+        Some([at, record]) if *record == *operation.value() => offset(at),
+        _ if echoes_argument => None,
+        _ => offset(value),
+    };
+    let is_acknowledgement =
+        matches!(value, Value::Nil | Value::Bool(true)) || value == operation.value();
+    if offset.is_none() && !is_acknowledgement {
+        return Err(LOG.wrong_result(operation, "an offset, or [offset value]", value));
     }
+    Ok(Meaning::Completed(sent(offset)))
 }
 
 fn poll_meaning(operation: &Operation) -> Result<Meaning<LogCall>, ModelError> {
@@ -256,18 +247,13 @@ fn poll_meaning(operation: &Operation) -> Result<Meaning<LogCall>, ModelError> {
         Value::Nil => Some(0),
         value => offset(value.as_sequence().and_then(<[Value]>::first).unwrap_or(value)),
     };
-    let from = from.ok_or_else(|| shape::wrong_argument(NAME, operation, "an offset or nil"))?;
-    let Completion::Ok { value, .. } = operation.completion() else { return Ok(Meaning::Nothing) };
-    if value.is_nil() {
-        return Ok(Meaning::Completed(LogCall::Poll(from, Vec::new(), true)));
-    }
-    let records = value.as_sequence().and_then(|records| records.iter().map(record).collect());
-    let has_position = |record: &Value| matches!(record.as_sequence(), Some([_, _, _]));
-    let reaches_end = value.as_sequence().is_some_and(|records| records.iter().all(has_position));
-    match records {
-        Some(records) => Ok(Meaning::Completed(LogCall::Poll(from, records, reaches_end))),
-        None => Err(shape::wrong_result(NAME, operation, "records [[offset value] …]", value)),
-    }
+    let from = from.ok_or_else(|| LOG.wrong_argument(operation, "an offset or nil"))?;
+    shape::of_result(&LOG, operation, "records [[offset value] …]", |result| {
+        let records: &[Value] = if result.is_nil() { &[] } else { result.as_sequence()? };
+        let reaches_end =
+            records.iter().all(|record| matches!(record.as_sequence(), Some([_, _, _])));
+        Some(LogCall::Poll(from, records.iter().map(record).collect::<Option<_>>()?, reaches_end))
+    })
 }
 
 impl Model for Log {
@@ -275,7 +261,7 @@ impl Model for Log {
     type Call = LogCall;
 
     fn name(&self) -> &str {
-        NAME
+        LOG.name
     }
 
     fn init(&self) -> Chain<Value> {
@@ -283,9 +269,8 @@ impl Model for Log {
     }
 
     fn prepared(&self, operations: &[Operation]) -> Option<Log> {
-        let shows_offset = |operation: &Operation| match operation.completion() {
-            Completion::Ok { value, .. } => value.as_int().is_some() && value != operation.value(),
-            _ => false,
+        let shows_offset = |send: &Operation| {
+            send.result().is_some_and(|result| result.as_int().is_some() && result != send.value())
         };
         let mut sends = operations.iter().filter(|operation| operation.f() == "send");
         Some(Log { echoes_argument: !sends.any(shows_offset), ..self.clone() })

@@ -44,7 +44,6 @@ pub use register_call::RegisterCall;
 pub use session_register::SessionRegister;
 pub use set::Set;
 pub use shape::field_in;
-pub(crate) use shape::{wrong_argument, wrong_initial, wrong_result};
 pub use versioned_register::VersionedRegister;
 
 pub use crate::types::model::ModelChoiceError;

@@ -13,7 +13,7 @@
 //!
 //! `r` and `w` are aliases of `read` and `write`. The initial value defaults to nil.
 
-use labrys_history::{Completion, Operation, Value};
+use labrys_history::{Operation, Value};
 
 use super::register_call::RegisterCall;
 use super::register_initial::{self, TimedCall};
@@ -56,21 +56,12 @@ pub(crate) static CAS_REGISTER: Declaration = Declaration {
         Function::update(&["write", "w"]),
         Function::update(&["cas"]).with_mode(Mode::Conditional),
     ],
-    fields: &[],
-    keys: Keys::Independent,
-    initial: InitialValue::Plain,
-    inference: Inference::Candidates {
-        candidates,
-        is_plausible: register_initial::is_plausible,
-        open: None,
-    },
-    time: Time::Order,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&REGISTER] },
     property: Property::Linearizable {
         start: |initial| Ok(Linearizable::new(Register::with_cas(initial.clone()))),
         levels: Levels::OfRegisters,
     },
-    not_checked: &[],
+    ..REGISTER
 };
 
 fn candidates(operations: &[Operation<'_>]) -> Candidates {
@@ -104,24 +95,21 @@ impl Register {
     pub(super) fn declared(declaration: &'static Declaration, initial: Value) -> Register {
         Register { declaration, initial }
     }
+}
 
-    fn cas_meaning(&self, operation: &Operation) -> Result<Meaning<RegisterCall>, ModelError> {
-        let Some([expected, new]) = operation.value().as_sequence() else {
-            return Err(shape::wrong_argument(self.name(), operation, "a pair [expected new]"));
-        };
-        Ok(match operation.completion() {
-            Completion::Fail { error, .. } if shape::is_text(error, PRECONDITION_FAILED) => {
-                Meaning::Completed(RegisterCall::CasUnequal(expected.clone()))
-            }
-            Completion::Fail { error, .. } if shape::is_text(error, shape::NOT_FOUND) => {
-                Meaning::Completed(RegisterCall::Read(Value::Nil))
-            }
-            completion => {
-                let expected = expected.clone();
-                let new = new.clone();
-                shape::of_update(completion, RegisterCall::Cas { expected, new })
-            }
-        })
+/// Interprets a compare-and-set.
+pub(super) fn cas_meaning(
+    operation: &Operation,
+    expected: &Value,
+    new: &Value,
+) -> Meaning<RegisterCall> {
+    if shape::failed_with(operation, PRECONDITION_FAILED) {
+        Meaning::Completed(RegisterCall::CasUnequal(expected.clone()))
+    } else if shape::failed_with(operation, shape::NOT_FOUND) {
+        Meaning::Completed(RegisterCall::Read(Value::Nil))
+    } else {
+        let call = RegisterCall::Cas { expected: expected.clone(), new: new.clone() };
+        shape::of_update(operation, call)
     }
 }
 
@@ -138,15 +126,20 @@ impl Model for Register {
     }
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<RegisterCall>, ModelError> {
-        match (operation.f(), operation.completion()) {
-            ("read" | "r", Completion::Ok { value, .. }) => {
-                Ok(Meaning::Completed(RegisterCall::Read(value.clone())))
+        match operation.f() {
+            "read" | "r" => {
+                Ok(shape::of_success(operation, |value| RegisterCall::Read(value.clone())))
             }
-            ("read" | "r", _) => Ok(Meaning::Nothing),
-            ("write" | "w", completion) => {
-                Ok(shape::of_update(completion, RegisterCall::Write(operation.value().clone())))
+            "write" | "w" => {
+                Ok(shape::of_update(operation, RegisterCall::Write(operation.value().clone())))
             }
-            ("cas", _) if self.declaration.function("cas").is_some() => self.cas_meaning(operation),
+            "cas" if self.declaration.function("cas").is_some() => {
+                let Some([expected, new]) = operation.value().as_sequence() else {
+                    let expected = "a pair [expected new]";
+                    return Err(self.declaration.wrong_argument(operation, expected));
+                };
+                Ok(cas_meaning(operation, expected, new))
+            }
             _ => Err(self.declaration.unknown_function(operation)),
         }
     }

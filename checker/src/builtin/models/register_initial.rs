@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use labrys_history::{Completion, EventKind, Operation, Value, is_read};
+use labrys_history::{Operation, Value, is_read};
 use rustc_hash::FxHashSet;
 
 use super::register_call::RegisterCall;
@@ -150,12 +150,9 @@ pub(super) fn is_plausible(operations: &[Operation<'_>], value: &Value) -> bool 
         test(whole) || matches!(whole.as_sequence(), Some([_, last]) if test(last))
     };
     let reads = || {
-        operations.iter().filter_map(|operation| match operation.completion() {
-            Completion::Ok { value, .. } if is_read(operation.f()) => {
-                Some((operation.completed_at()?, value))
-            }
-            Completion::Ok { .. } | Completion::Fail { .. } | Completion::Info { .. } => None,
-        })
+        let reads =
+            operations.iter().filter(|operation| operation.is_ok() && is_read(operation.f()));
+        reads.filter_map(|read| read.completed_at().zip(read.result()))
     };
     let first_read = reads().map(|(at, _)| at).min();
     let first_seen =
@@ -166,7 +163,7 @@ pub(super) fn is_plausible(operations: &[Operation<'_>], value: &Value) -> bool 
                 && is_in(operation.value(), &|appended| ends_with(value, appended))
         }
         "write" | "w" | "put" | "write-if-held" => {
-            operation.completion().kind() == EventKind::Fail
+            operation.has_failed()
                 && Some(operation.invoked_at()) < first_seen
                 && is_in(operation.value(), &|tried| tried == value)
         }

@@ -28,9 +28,7 @@ use super::register::{CAS_REGISTER, Register};
 use super::register_call::RegisterCall;
 use super::register_initial::TimedCall;
 use super::shape;
-use crate::builtin::declaration::{
-    Declaration, Detection, Inference, InitialValue, Keys, Levels, Property, Time,
-};
+use crate::builtin::declaration::{Declaration, Detection, Inference, Levels, Property};
 use crate::linearizable::Linearizable;
 use crate::support::persistent::{Chain, Entries};
 use crate::types::anomaly::Anomaly;
@@ -38,15 +36,10 @@ use crate::types::initial::{Candidates, never_observed};
 use crate::types::model::{Meaning, Model, ModelError};
 
 pub(crate) static SESSION_REGISTER: Declaration = Declaration {
-    name: NAME,
+    name: "session-register",
     description: "linearizable writes, and monotonic reads per process: read, write, cas; \
         --initial VALUE (default: nil)",
-    functions: CAS_REGISTER.functions,
-    fields: &[],
-    keys: Keys::Independent,
-    initial: InitialValue::Plain,
     inference: Inference::Candidates { candidates, is_plausible, open: None },
-    time: Time::Order,
     detection: Detection::Never,
     property: Property::Linearizable {
         start: |initial| Ok(Linearizable::new(SessionRegister::new(initial.clone()))),
@@ -55,9 +48,8 @@ pub(crate) static SESSION_REGISTER: Declaration = Declaration {
     not_checked: &[
         "the order in which a process sees the writes of different keys (--consistency sequential)",
     ],
+    ..CAS_REGISTER
 };
-
-const NAME: &str = "session-register";
 
 /// A session's call, with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -119,7 +111,7 @@ impl Model for SessionRegister {
     type Call = SessionCall;
 
     fn name(&self) -> &str {
-        NAME
+        SESSION_REGISTER.name
     }
 
     fn init(&self) -> Versions {
@@ -128,11 +120,7 @@ impl Model for SessionRegister {
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<SessionCall>, ModelError> {
         let in_session = |call| SessionCall { session: shape::process(operation), call };
-        Ok(match self.register.meaning(operation)? {
-            Meaning::Completed(call) => Meaning::Completed(in_session(call)),
-            Meaning::Crashed(call) => Meaning::Crashed(in_session(call)),
-            Meaning::Nothing => Meaning::Nothing,
-        })
+        Ok(self.register.meaning(operation)?.map(in_session))
     }
 
     fn step(&self, versions: &Versions, call: &SessionCall) -> Option<Versions> {

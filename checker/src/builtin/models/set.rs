@@ -22,16 +22,16 @@
 //! checked as its own partition. The state is a bit mask if the history has at most 64 distinct
 //! values, and a persistent tree otherwise.
 
-use labrys_history::{Completion, Operation, Value};
+use labrys_history::{Operation, Value};
 use rustc_hash::FxHashSet;
 
 use super::register::REGISTER;
 use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode,
-    Property, Returns, Time,
+    Argument, Declaration, Detection, Function, InitialValue, Keys, Levels, Mode, Property,
+    Returns, Time,
 };
-use crate::builtin::inference::{self, Belief, Open, preexisting};
+use crate::builtin::inference::{self, Belief, preexisting};
 use crate::linearizable::Linearizable;
 use crate::support::persistent::Entries;
 use crate::types::access::{Access, Effect};
@@ -39,7 +39,7 @@ use crate::types::class::{Class, Role};
 use crate::types::model::{Meaning, Model, ModelError};
 
 pub(crate) static SET: Declaration = Declaration {
-    name: NAME,
+    name: "set",
     description: "members: add, remove, contains, read; --initial MEMBERS (default: #{})",
     functions: &[
         Function::new(&["add"], Argument::Value, Returns::Boolean),
@@ -50,11 +50,7 @@ pub(crate) static SET: Declaration = Declaration {
     fields: &[],
     keys: Keys::Independent,
     initial: InitialValue::Plain,
-    inference: Inference::Candidates {
-        candidates: |operations| preexisting::guess(preexisting::required(operations)),
-        is_plausible: |operations, _| preexisting::is_shown_early(operations),
-        open: Some(open),
-    },
+    inference: preexisting::inference(open),
     time: Time::Order,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&REGISTER] },
     property: Property::Linearizable {
@@ -64,7 +60,6 @@ pub(crate) static SET: Declaration = Declaration {
     not_checked: &[],
 };
 
-const NAME: &str = "set";
 /// The maximum number of distinct values for a bit mask.
 const BITS: usize = u64::BITS as usize;
 
@@ -139,7 +134,7 @@ impl Set {
     /// Parses `--initial`, which must be a collection.
     pub fn with_initial(initial: &Value) -> Result<Set, ModelChoiceError> {
         let members = shape::elements(initial)
-            .ok_or_else(|| shape::wrong_initial(NAME, "members, such as #{1 2}", initial))?;
+            .ok_or_else(|| SET.wrong_initial("members, such as #{1 2}", initial))?;
         Ok(Set {
             initial: members.iter().map(|member| (member.clone(), ())).collect(),
             ..Set::default()
@@ -188,15 +183,12 @@ impl Set {
         let member = self.member(operation.value());
         let standard_error =
             if is_added { super::register::PRECONDITION_FAILED } else { shape::NOT_FOUND };
-        match operation.completion() {
-            Completion::Fail { error, .. }
-                if shape::is_text(error, unchanged) || shape::is_text(error, standard_error) =>
-            {
-                Meaning::Completed(SetCall::Contains(member, is_added))
-            }
-            Completion::Ok { value: Value::Bool(is_changed), .. }
-                if *operation.value() != Value::Bool(*is_changed) =>
-            {
+        if shape::failed_with(operation, unchanged) || shape::failed_with(operation, standard_error)
+        {
+            return Meaning::Completed(SetCall::Contains(member, is_added));
+        }
+        match operation.result() {
+            Some(Value::Bool(is_changed)) if *operation.value() != Value::Bool(*is_changed) => {
                 Meaning::Completed(if !is_changed {
                     SetCall::Contains(member, is_added)
                 } else if is_added && self.is_added_once(&member.value) {
@@ -205,7 +197,7 @@ impl Set {
                     SetCall::Change(member, is_added)
                 })
             }
-            completion => shape::of_update(completion, SetCall::Put(member, is_added)),
+            _ => shape::of_update(operation, SetCall::Put(member, is_added)),
         }
     }
 
@@ -215,52 +207,41 @@ impl Set {
     }
 
     fn contains_meaning(&self, operation: &Operation) -> Result<Meaning<SetCall>, ModelError> {
-        let value = match operation.completion() {
-            Completion::Ok { value, .. } => value,
-            Completion::Fail { error, .. } if shape::is_text(error, shape::NOT_FOUND) => {
-                &Value::Nil
-            }
-            _ => return Ok(Meaning::Nothing),
-        };
-        let answer = match value.as_sequence() {
-            Some([member, answer]) if *member == *operation.value() => answer,
-            _ => value,
-        };
-        match answer {
-            Value::Bool(answer) => {
-                Ok(Meaning::Completed(SetCall::Contains(self.member(operation.value()), *answer)))
-            }
-            Value::Nil => {
-                Ok(Meaning::Completed(SetCall::Contains(self.member(operation.value()), false)))
-            }
-            _ => Err(shape::wrong_result(NAME, operation, "true or false", value)),
+        let contains = |answer| SetCall::Contains(self.member(operation.value()), answer);
+        if shape::failed_with(operation, shape::NOT_FOUND) {
+            return Ok(Meaning::Completed(contains(false)));
         }
+        shape::of_result(&SET, operation, "true or false", |result| {
+            let answer = match result.as_sequence() {
+                Some([member, answer]) if *member == *operation.value() => answer,
+                _ => result,
+            };
+            match answer {
+                Value::Bool(answer) => Some(contains(*answer)),
+                Value::Nil => Some(contains(false)),
+                _ => None,
+            }
+        })
     }
 
     fn read_meaning(&self, operation: &Operation) -> Result<Meaning<SetCall>, ModelError> {
-        match operation.completion() {
-            Completion::Ok { value, .. } => {
-                let members = shape::elements(value).ok_or_else(|| {
-                    shape::wrong_result(NAME, operation, "a set, vector or list", value)
-                })?;
-                let mut values = members.to_vec();
-                values.sort_unstable();
-                let has_bits = self.few.is_some() && is_ascending(&values);
-                let bits =
-                    has_bits.then(|| values.iter().fold(0, |bits, value| bits | self.bit(value)));
-                Ok(Meaning::Completed(SetCall::Members { values, bits }))
-            }
-            _ => Ok(Meaning::Nothing),
-        }
+        shape::of_result(&SET, operation, "a set, vector or list", |members| {
+            let mut values = shape::elements(members)?.to_vec();
+            values.sort_unstable();
+            let has_bits = self.few.is_some() && is_ascending(&values);
+            let bits =
+                has_bits.then(|| values.iter().fold(0, |bits, value| bits | self.bit(value)));
+            Some(SetCall::Members { values, bits })
+        })
     }
 }
 
 /// Returns the argument of an operation, or the elements that a read returned.
 fn values_of<'h>(operation: &Operation<'h>) -> &'h [Value] {
-    match (operation.f(), operation.completion()) {
-        ("read", Completion::Ok { value, .. }) => shape::elements(value).unwrap_or_default(),
-        ("read", _) => &[],
-        _ => std::slice::from_ref(operation.value()),
+    if operation.f() == "read" {
+        operation.result().and_then(shape::elements).unwrap_or_default()
+    } else {
+        std::slice::from_ref(operation.value())
     }
 }
 
@@ -274,7 +255,7 @@ impl Model for Set {
     type Call = SetCall;
 
     fn name(&self) -> &str {
-        NAME
+        SET.name
     }
 
     fn init(&self) -> Members {
@@ -437,38 +418,31 @@ impl Model for Set {
 fn open(operations: &[Operation<'_>]) -> Linearizable {
     // Even a value that is added only once may have been present before.
     let set = Set { added_again: None, ..Set::default().prepared(operations).unwrap_or_default() };
-    inference::open(set, vec![Belief::Partial(Entries::new())])
+    inference::open(set, Entries::new(), learn)
 }
 
-impl Open for Set {
-    /// Whether each value is a member, where that is known.
-    type Partial = Entries<Value, bool>;
+/// Whether each value is a member, where that is known.
+type Known = Entries<Value, bool>;
 
-    fn learn(&self, known: &Self::Partial, call: &SetCall) -> Vec<Belief<Members, Self::Partial>> {
-        let may_be = |member: &Member, is_in: bool| {
-            known.get(&member.value).is_none_or(|known| *known == is_in)
-        };
-        let with =
-            |member: &Member, is_in: bool| Belief::Partial(known.with(member.value.clone(), is_in));
-        match call {
-            SetCall::Put(member, is_in) => Some(with(member, *is_in)),
-            SetCall::Change(member, is_in) => may_be(member, !is_in).then(|| with(member, *is_in)),
-            SetCall::Contains(member, is_in) => {
-                may_be(member, *is_in).then(|| with(member, *is_in))
-            }
-            SetCall::Members { values, bits } => {
-                let agrees = known
-                    .iter()
-                    .all(|(value, is_in)| values.binary_search(value).is_ok() == *is_in);
-                let many =
-                    || Members::Many(values.iter().map(|value| (value.clone(), ())).collect());
-                (agrees && is_ascending(values))
-                    .then(|| Belief::Exact(bits.map_or_else(many, Members::Few)))
-            }
+fn learn(known: &Known, call: &SetCall) -> Vec<Belief<Members, Known>> {
+    let may_be =
+        |member: &Member, is_in: bool| known.get(&member.value).is_none_or(|known| *known == is_in);
+    let with =
+        |member: &Member, is_in: bool| Belief::Partial(known.with(member.value.clone(), is_in));
+    match call {
+        SetCall::Put(member, is_in) => Some(with(member, *is_in)),
+        SetCall::Change(member, is_in) => may_be(member, !is_in).then(|| with(member, *is_in)),
+        SetCall::Contains(member, is_in) => may_be(member, *is_in).then(|| with(member, *is_in)),
+        SetCall::Members { values, bits } => {
+            let agrees =
+                known.iter().all(|(value, is_in)| values.binary_search(value).is_ok() == *is_in);
+            let many = || Members::Many(values.iter().map(|value| (value.clone(), ())).collect());
+            (agrees && is_ascending(values))
+                .then(|| Belief::Exact(bits.map_or_else(many, Members::Few)))
         }
-        .into_iter()
-        .collect()
     }
+    .into_iter()
+    .collect()
 }
 
 #[cfg(test)]

@@ -4,8 +4,7 @@ use std::fmt::Write as _;
 
 use labrys_history::{Completion, Notation, Operation, Process, Text, Value};
 
-use super::ModelChoiceError;
-use crate::builtin::declaration::is_field;
+use crate::builtin::declaration::{Declaration, is_field};
 pub(super) use crate::types::model::elements;
 use crate::types::model::{Meaning, ModelError};
 
@@ -14,39 +13,6 @@ pub(crate) const NOT_FOUND: &str = "not-found";
 
 /// The maximum number of elements that a description shows.
 const MAX_SHOWN_ELEMENTS: usize = 20;
-
-/// Returns the error for an initial value that does not suit `model`.
-pub(crate) fn wrong_initial(model: &str, expected: &str, found: &Value) -> ModelChoiceError {
-    let model = model.to_owned();
-    let expected = expected.to_owned();
-    ModelChoiceError::WrongInitial { model, expected, found: found.to_string() }
-}
-
-/// Returns the error for an argument of the wrong shape.
-pub(crate) fn wrong_argument(model: &str, operation: &Operation, expected: &str) -> ModelError {
-    wrong(model, operation, operation.invoke_index(), expected, operation.value())
-}
-
-/// Returns the error for a result of the wrong shape.
-pub(crate) fn wrong_result(
-    model: &str,
-    operation: &Operation,
-    expected: &str,
-    found: &Value,
-) -> ModelError {
-    let event = operation.completion().index().unwrap_or(operation.invoke_index());
-    wrong(model, operation, event, &format!("{expected} as the result"), found)
-}
-
-/// Returns the error for an extra field of the wrong shape.
-pub(crate) fn wrong_field(
-    model: &str,
-    operation: &Operation,
-    expected: &str,
-    found: &Value,
-) -> ModelError {
-    wrong(model, operation, operation.invoke_index(), expected, found)
-}
 
 /// Returns the field `name` of `fields`. Nil and the empty string count as missing: Go programs and
 /// CSV files write them for unset fields.
@@ -61,10 +27,14 @@ pub(crate) fn field<'h>(operation: &Operation<'h>, name: &str) -> Option<&'h Val
 }
 
 /// Returns a boolean field, which is false if it is missing.
-pub(crate) fn flag(model: &str, operation: &Operation, name: &str) -> Result<bool, ModelError> {
+pub(crate) fn flag(
+    model: &Declaration,
+    operation: &Operation,
+    name: &str,
+) -> Result<bool, ModelError> {
     let Some(value) = field(operation, name) else { return Ok(false) };
     as_yes_or_no(value)
-        .ok_or_else(|| wrong_field(model, operation, &format!("true or false as `{name}`"), value))
+        .ok_or_else(|| model.wrong_field(operation, &format!("true or false as `{name}`"), value))
 }
 
 /// Reads a boolean, 0 or 1.
@@ -76,34 +46,37 @@ pub(crate) fn as_yes_or_no(value: &Value) -> Option<bool> {
     }
 }
 
-fn wrong(
-    model: &str,
-    operation: &Operation,
-    event: u64,
-    expected: &str,
-    found: &Value,
-) -> ModelError {
-    ModelError::WrongShape {
-        event,
-        f: operation.f().to_string(),
-        model: model.to_owned(),
-        expected: expected.to_owned(),
-        found: found.to_string(),
-    }
-}
-
 /// Interprets an update whose result carries no information.
-pub(crate) fn of_update<C>(completion: Completion, call: C) -> Meaning<C> {
-    match completion {
+pub(crate) fn of_update<C>(operation: &Operation, call: C) -> Meaning<C> {
+    match operation.completion() {
         Completion::Ok { .. } => Meaning::Completed(call),
         Completion::Fail { .. } => Meaning::Nothing,
         Completion::Info { .. } => Meaning::Crashed(call),
     }
 }
 
-/// Returns whether `error` is the string, keyword or symbol `text`.
-pub(crate) fn is_text(error: Option<&Value>, text: &str) -> bool {
-    error.and_then(Value::as_text) == Some(text)
+/// Interprets an operation that counts only if it has succeeded, such as a read. `call` gets its
+/// result.
+pub(crate) fn of_success<C>(operation: &Operation, call: impl FnOnce(&Value) -> C) -> Meaning<C> {
+    operation.result().map(call).map_or(Meaning::Nothing, Meaning::Completed)
+}
+
+/// Like [`of_success`], but `parse` returns `None` for a result that is not the `expected` one.
+pub(crate) fn of_result<C>(
+    model: &Declaration,
+    operation: &Operation,
+    expected: &str,
+    parse: impl FnOnce(&Value) -> Option<C>,
+) -> Result<Meaning<C>, ModelError> {
+    let Some(result) = operation.result() else { return Ok(Meaning::Nothing) };
+    parse(result)
+        .map(Meaning::Completed)
+        .ok_or_else(|| model.wrong_result(operation, expected, result))
+}
+
+/// Returns whether `operation` has failed with the string, keyword or symbol `error`.
+pub(crate) fn failed_with(operation: &Operation, error: &str) -> bool {
+    operation.has_failed() && operation.error().and_then(Value::as_text) == Some(error)
 }
 
 /// Returns the client of an operation: the `:client` field of its argument, or else its process.

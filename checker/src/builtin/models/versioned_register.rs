@@ -25,7 +25,6 @@
 //! counter.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use labrys_history::{Completion, Operation, Part, Text, Value};
@@ -38,7 +37,7 @@ use super::shape::{self, field, field_in};
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property, Time,
 };
-use crate::builtin::inference::{self, Belief, Open};
+use crate::builtin::inference;
 use crate::linearizable::Linearizable;
 use crate::types::access::{Access, Effect};
 use crate::types::initial::{Candidates, never_observed};
@@ -293,12 +292,7 @@ impl VersionedRegister {
         {
             let expected = "one condition on the version (if `version` is the result, add --field \
                 version=new_version)";
-            return Err(shape::wrong_field(
-                VERSIONED_REGISTER.name,
-                operation,
-                expected,
-                &version.into(),
-            ));
+            return Err(VERSIONED_REGISTER.wrong_field(operation, expected, &version.into()));
         }
         let mut facts = Vec::new();
         facts.extend(version.or(if_version).map(Fact::Version));
@@ -313,7 +307,7 @@ impl VersionedRegister {
         for (name, exists) in
             [("if_absent", false), ("nx", false), ("if_present", true), ("xx", true)]
         {
-            if shape::flag(VERSIONED_REGISTER.name, operation, name)? {
+            if shape::flag(&VERSIONED_REGISTER, operation, name)? {
                 facts.push(Fact::Exists(exists));
             }
         }
@@ -331,8 +325,8 @@ impl VersionedRegister {
     }
 
     fn read(&self, operation: &Operation) -> Result<Meaning<VersionedCall>, ModelError> {
-        let after = match operation.completion() {
-            Completion::Ok { value, .. } => {
+        let after = match operation.result() {
+            Some(value) => {
                 let mut facts = vec![Fact::Value(value.clone())];
                 facts.extend(
                     integer(operation, operation.result_fields(), "version")?.map(Fact::Version),
@@ -340,10 +334,8 @@ impl VersionedRegister {
                 facts.extend(self.returned(operation)?);
                 facts
             }
-            Completion::Fail { error, .. } if shape::is_text(error, "not-found") => {
-                vec![Fact::Exists(false)]
-            }
-            _ => return Ok(Meaning::Nothing),
+            None if shape::failed_with(operation, shape::NOT_FOUND) => vec![Fact::Exists(false)],
+            None => return Ok(Meaning::Nothing),
         };
         Ok(Meaning::Completed(VersionedCall { f: "get", after, ..VersionedCall::default() }))
     }
@@ -356,12 +348,13 @@ impl VersionedRegister {
         call.conditions.extend(self.conditions(operation)?);
         match operation.completion() {
             Completion::Info { .. } => return Ok(Meaning::Crashed(call)),
-            Completion::Fail { error, .. } if shape::is_text(error, "not-found") => {
+            Completion::Fail { .. } if shape::failed_with(operation, shape::NOT_FOUND) => {
                 let before = vec![Fact::Exists(false)];
                 call = VersionedCall { f: call.f, before, ..VersionedCall::default() };
             }
-            Completion::Fail { error, .. } => {
-                if call.conditions.is_empty() || !shape::is_text(error, PRECONDITION_FAILED) {
+            Completion::Fail { .. } => {
+                if call.conditions.is_empty() || !shape::failed_with(operation, PRECONDITION_FAILED)
+                {
                     return Ok(Meaning::Nothing);
                 }
                 call.is_rejected = true;
@@ -376,12 +369,7 @@ impl VersionedRegister {
                     None if value.is_nil() || value == operation.value() => {}
                     Some(false) | None => {
                         let expected = "nothing, or whether its condition held";
-                        return Err(shape::wrong_result(
-                            VERSIONED_REGISTER.name,
-                            operation,
-                            expected,
-                            value,
-                        ));
+                        return Err(VERSIONED_REGISTER.wrong_result(operation, expected, value));
                     }
                 }
                 if !call.is_rejected {
@@ -399,12 +387,9 @@ impl VersionedRegister {
 fn created_version(operation: &Operation) -> Result<Option<i64>, ModelError> {
     let given = integer(operation, operation.fields(), "version")?;
     match integer(operation, operation.result_fields(), "version")? {
-        Some(0) if given.is_none() && operation.f() != "delete" => Err(shape::wrong_result(
-            VERSIONED_REGISTER.name,
-            operation,
-            "a version from 1",
-            &Value::Int(0),
-        )),
+        Some(0) if given.is_none() && operation.f() != "delete" => {
+            Err(VERSIONED_REGISTER.wrong_result(operation, "a version from 1", &Value::Int(0)))
+        }
         returned => Ok(returned.filter(|&version| version != 0 && Some(version) != given)),
     }
 }
@@ -414,20 +399,14 @@ fn integer(
     fields: &[(Text, Value)],
     name: &str,
 ) -> Result<Option<i64>, ModelError> {
-    let wrong = |value| {
-        shape::wrong_field(
-            VERSIONED_REGISTER.name,
-            operation,
-            "an integer version or revision",
-            value,
-        )
-    };
+    let wrong =
+        |value| VERSIONED_REGISTER.wrong_field(operation, "an integer version or revision", value);
     field_in(fields, name).map(|value| value.as_int().ok_or_else(|| wrong(value))).transpose()
 }
 
 /// Returns the key's value after a successful read or write.
 fn value_after<'h>(operation: &Operation<'h>) -> Option<&'h Value> {
-    let Completion::Ok { value: result, .. } = operation.completion() else { return None };
+    let result = operation.result()?;
     match operation.f() {
         "get" | "read" => Some(result),
         _ if shape::as_yes_or_no(result) == Some(false) => None,
@@ -487,11 +466,9 @@ impl Model for VersionedRegister {
             ("cas", Some([expected, new])) => {
                 write("put", new, vec![Fact::Value(expected.clone())])
             }
-            ("cas", _) => Err(shape::wrong_argument(
-                VERSIONED_REGISTER.name,
-                operation,
-                "a pair [expected new]",
-            )),
+            ("cas", _) => {
+                Err(VERSIONED_REGISTER.wrong_argument(operation, "a pair [expected new]"))
+            }
             _ => Err(VERSIONED_REGISTER.unknown_function(operation)),
         }
     }
@@ -662,16 +639,5 @@ fn open(operations: &[Operation<'_>]) -> Linearizable {
     let early = accepted().filter(|(began, ..)| *began <= overwritten_at);
     let shown = early.flat_map(|(.., call)| call.facts()).filter_map(Fact::value).cloned();
     let values: BTreeSet<Value> = shown.chain([never_observed(), Value::Nil]).collect();
-    let starts =
-        values.iter().map(|value| Belief::Exact(VersionedRegister::new(value).init())).collect();
-    inference::open(model, starts)
-}
-
-impl Open for VersionedRegister {
-    /// The states that results can tell apart are all listed.
-    type Partial = Infallible;
-
-    fn learn(&self, partial: &Infallible, _: &VersionedCall) -> Vec<Belief<Versioned, Infallible>> {
-        match *partial {}
-    }
+    inference::one_of(model, values.iter().map(|value| VersionedRegister::new(value).init()))
 }

@@ -23,7 +23,7 @@ impl AnomaliesFirst {
     /// Wraps `search`. `initial` is the initial state of the keys.
     #[must_use]
     pub fn new(initial: Initial, search: Box<dyn Checker>) -> AnomaliesFirst {
-        let is_known = matches!(initial, Initial::Value(_) | Initial::ByKey(_));
+        let is_known = initial != Initial::Unknown;
         let isolation = Isolation { initial, ..Isolation::of(DataModel::RwRegister) };
         AnomaliesFirst { isolation: is_known.then_some(isolation), search }
     }

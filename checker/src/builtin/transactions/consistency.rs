@@ -183,14 +183,19 @@ impl Level {
         INCLUDED[self.position()]
     }
 
+    /// Returns whether the level is, or includes, the one with this hard-coded name.
+    pub(super) fn includes(self, name: &str) -> bool {
+        self.included().contains(Level::expect_named(name))
+    }
+
     /// Returns whether the level respects the order of each client's transactions.
     pub(crate) fn orders_sessions(self) -> bool {
-        self.included().contains(Level::expect_named("strong-session-read-uncommitted"))
+        self.includes("strong-session-read-uncommitted")
     }
 
     /// Returns whether the level respects the real-time order.
     pub(crate) fn orders_by_real_time(self) -> bool {
-        self.included().contains(Level::expect_named("strong-read-uncommitted"))
+        self.includes("strong-read-uncommitted")
     }
 
     /// Returns whether `evidence` shows a violation of this level. Not all evidence does, because a
@@ -279,8 +284,8 @@ impl Levels {
 
     /// Returns the names in table order.
     #[must_use]
-    pub fn names(self) -> Vec<&'static str> {
-        self.iter().map(Level::name).collect()
+    pub fn names(self) -> Vec<String> {
+        self.iter().map(|level| level.to_string()).collect()
     }
 }
 

@@ -55,8 +55,10 @@ pub(super) fn find(
     meter: &Meter<'_>,
 ) -> Result<Option<Contradiction>, Exhausted> {
     let missed = constraints.iter().filter(|constraint| constraint.after == INITIAL);
-    if let Some(constraint) = missed.min_by_key(|constraint| constraint.reader) {
-        return Ok(Some(missed_write(accesses, kept, *constraint)));
+    if let Some(&constraint) = missed.min_by_key(|constraint| constraint.reader) {
+        // A read misses a visible write.
+        let links = through_read(&relations(accesses, kept).into_graph(), constraint);
+        return Ok(Some(Contradiction { links, constraints: vec![constraint], is_shortest: true }));
     }
     let graph = order(accesses, kept, constraints, meter)?;
     let parts = graph.cyclic_parts();
@@ -113,13 +115,6 @@ fn replaced(accesses: &Accesses, operation: u32) -> impl Iterator<Item = &Read> 
     let writes = accesses.writes(operation);
     let reads = accesses.reads(operation).iter();
     reads.filter(move |read| read.writer != INITIAL && writes.contains(&read.key))
-}
-
-/// Returns the contradiction for a read that misses a visible write.
-fn missed_write(accesses: &Accesses, kept: SessionOrders, constraint: Constraint) -> Contradiction {
-    let graph = relations(accesses, kept).into_graph();
-    let links = through_read(&graph, constraint);
-    Contradiction { links, constraints: vec![constraint], is_shortest: true }
 }
 
 /// Returns the cycle from the reader of `constraint` to the write that it missed, and back along
@@ -260,7 +255,7 @@ impl Contradiction {
         shorten(&mut links, ended_before);
         let missed = stale.map(|Constraint { before, key, .. }| Missed {
             key: describer.key(key),
-            value: describer.value(before, key).unwrap_or(&Value::Nil),
+            value: describer.value(before, key),
         });
         let explain = |link: Link, later, names: [&str; 2]| match stale {
             Some(stale) if link.label == Dependency::ReadWrite => {
@@ -273,7 +268,7 @@ impl Contradiction {
         if name == Anomaly::StaleRead && stale.is_none() {
             // The reads of one session contradict each other, and the last of them is at fault.
             let reads = self.constraints.iter().filter(|one| one.reader != one.after);
-            anomaly.culprit = reads.map(|one| describer.recorded(one.reader).invoke_index()).max();
+            anomaly.culprit = reads.map(|one| describer.index(one.reader)).max();
         }
         IsolationAnomaly {
             violates: vec![violates.to_owned()],
@@ -306,11 +301,10 @@ impl Contradiction {
         [reader, writer]: [&str; 2],
         describer: &dyn Describe,
     ) -> TransactionDependency {
-        let index = |operation| describer.recorded(operation).invoke_index();
-        let value_of = |writer| describer.value(writer, stale.key).unwrap_or(&Value::Nil);
+        let index = |operation| describer.index(operation);
         let key = describer.key(stale.key);
         let place = explain::place(key);
-        let value = value_of(stale.before);
+        let value = describer.value(stale.before, stale.key);
         let mut context = Vec::new();
         let reason = if stale.after == INITIAL {
             format!("{reader} did not see {value}, which {writer} wrote to {place}")
@@ -324,7 +318,7 @@ impl Contradiction {
             format!(
                 "{reader} read {} from {place}, which #{source} wrote before {writer} wrote \
                  {value}{phrase}",
-                value_of(stale.after)
+                describer.value(stale.after, stale.key)
             )
         };
         TransactionDependency {
@@ -349,7 +343,7 @@ impl Contradiction {
         let because = |reason| TransactionDependency::new(link.label.kind(), reason);
         // `sentence` receives the written value and the key as text.
         let of_write = |writer: u32, key: u32, sentence: &dyn Fn(&Value, &str) -> String| {
-            let value = describer.value(writer, key).unwrap_or(&Value::Nil);
+            let value = describer.value(writer, key);
             let key = describer.key(key);
             let place = explain::place(key);
             TransactionDependency {
@@ -379,7 +373,7 @@ impl Contradiction {
                 })
             }
             (Dependency::WriteWrite, Some(constraint)) => {
-                let reader = describer.operation(constraint.reader).operation;
+                let reader = describer.index(constraint.reader);
                 let (between, mut context) = through(graph, *constraint, describer);
                 context.push(reader);
                 let sentence = |value: &Value, key: &str| {
@@ -411,7 +405,7 @@ fn through(graph: &Graph, constraint: Constraint, describer: &dyn Describe) -> (
         .iter()
         .skip(1)
         .filter_map(|(node, _)| operation_of(*node))
-        .map(|operation| describer.operation(operation).operation)
+        .map(|operation| describer.index(operation))
         .collect();
     phrase_about(between)
 }

@@ -82,11 +82,15 @@ pub(super) struct Found {
 
 /// Finds the cycles of `graph` that use only `orders`. `violated` holds the levels that other
 /// anomalies violate.
-pub(super) fn find(graph: &Graph, orders: &[Order], violated: Levels, meter: &Meter<'_>) -> Found {
+pub(super) fn find(
+    graph: &Graph,
+    orders: &[Order],
+    mut violated: Levels,
+    meter: &Meter<'_>,
+) -> Found {
     let parts = graph.cyclic_parts();
     let mut numbers = vec![NONE; graph.nodes() as usize];
     let mut by_part = vec![Levels::default(); parts.len()];
-    let mut violated = violated;
     let mut found = Found::default();
     // After a stale read, this one pass saves six searches.
     let needs_rw = parts.is_empty() || !graph.has_cycle_without(Dependency::ReadWrite);
@@ -285,16 +289,11 @@ impl<'g> Search<'g> {
         // A G-single cycle has no adjacent anti-dependencies either, so both shapes use the same
         // components.
         let further = if self.shape.keeps_apart() { Further::Apart } else { self.further };
-        let next = |vertex: u32, edge: &mut u32| {
-            while let Some(&taken) = self.graph.edges_of(vertex / 2).get(*edge as usize) {
-                *edge += 1;
-                if let Some(to) = self.step(vertex, taken, further) {
-                    return Some(to);
-                }
-            }
-            None
-        };
-        strongly_connected(2 * self.graph.nodes(), next)
+        strongly_connected(
+            2 * self.graph.nodes(),
+            |vertex| self.graph.edges_of(vertex / 2),
+            |vertex, edge| self.step(vertex, edge, further),
+        )
     }
 
     /// Returns the vertex that `edge` leads to, if this shape allows it.
@@ -478,10 +477,8 @@ impl<'g> Search<'g> {
         if to / 2 < self.graph.transactions { next.push(to) } else { level.push(to) }
     }
 
-    /// Reconstructs the cycle from `start` to `last`, which an edge with `label` closes.
-    fn path(&self, last: u32, label: Dependency, start: u32) -> Vec<Link> {
-        let mut vertex = last;
-        let mut label = label;
+    /// Reconstructs the cycle from `start` to `vertex`, which an edge with `label` closes.
+    fn path(&self, mut vertex: u32, mut label: Dependency, start: u32) -> Vec<Link> {
         let mut links = Vec::new();
         loop {
             if vertex / 2 < self.graph.transactions {

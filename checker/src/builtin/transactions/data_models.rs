@@ -4,7 +4,7 @@ use labrys_history::{Completion, MicroOp, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::DataModel;
-use super::history::{Transactions, elements};
+use super::history::{Transactions, elements, steps_of};
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Time,
 };
@@ -91,12 +91,7 @@ impl DataModel {
     ) -> bool {
         let mut written_at: FxHashMap<(&Value, &Value), u64> = FxHashMap::default();
         for operation in operations {
-            let steps = if let Completion::Ok { value, .. } = operation.completion() {
-                value
-            } else {
-                operation.value()
-            };
-            for write in MicroOp::all_in(steps).filter(|step| step.f != "r") {
+            for write in MicroOp::all_in(steps_of(operation)).filter(|step| step.f != "r") {
                 written_at.entry((write.key, write.value)).or_insert(operation.invoked_at());
             }
         }

@@ -116,9 +116,8 @@ pub(super) fn decide(
     } else {
         None
     };
-    if let Some(anomaly) = forbidden.cloned() {
-        let violates = vec![level.name().to_owned()];
-        results.violation = Some(Evidence::Anomaly(IsolationAnomaly { violates, ..anomaly }));
+    if let Some(anomaly) = forbidden {
+        results.violation = Some(violation_of(level, anomaly));
         return Ok(());
     }
     // If the lists show the whole version order, the graph is Adya's.
@@ -143,8 +142,8 @@ pub(super) fn decide(
         if doubtful.contains(other) {
             continue;
         }
-        let check = AxiomCheck { isolation, lists, axiom };
-        let Some(violation) = check.violation(order, transactions, meter)? else { return Ok(()) };
+        let check = AxiomCheck { isolation, lists, axiom, meter };
+        let Some(violation) = check.violation(order, transactions)? else { return Ok(()) };
         if other == level {
             results.violation = Some(violation);
             return Ok(());
@@ -154,7 +153,7 @@ pub(super) fn decide(
     if let Some((_, axiom, order)) =
         levels.clone().rfind(|(other, ..)| level.included().contains(*other))
         && let Some(violation) =
-            (AxiomCheck { isolation, lists, axiom }).violation(order, transactions, meter)?
+            (AxiomCheck { isolation, lists, axiom, meter }).violation(order, transactions)?
     {
         results.violation = Some(violation);
         return Ok(());
@@ -164,11 +163,17 @@ pub(super) fn decide(
     Ok(())
 }
 
+/// Returns `anomaly` as the evidence against `level`.
+fn violation_of(level: Level, anomaly: &IsolationAnomaly) -> Evidence {
+    Evidence::Anomaly(IsolationAnomaly { violates: vec![level.to_string()], ..anomaly.clone() })
+}
+
 /// The check of one axiom.
 struct AxiomCheck<'q> {
     isolation: &'q Isolation,
     lists: Option<&'q Lists>,
     axiom: Axiom,
+    meter: &'q Meter<'q>,
 }
 
 impl AxiomCheck<'_> {
@@ -179,14 +184,13 @@ impl AxiomCheck<'_> {
         &self,
         order: Order,
         transactions: &mut Transactions<'_>,
-        meter: &Meter<'_>,
     ) -> Result<Option<Evidence>, Exhausted> {
         let is_searched = matches!(self.axiom, Axiom::ExclusiveSnapshot | Axiom::Serial);
-        if is_searched && self.lists.is_none() && self.has_real_time_order(transactions, meter)? {
+        if is_searched && self.lists.is_none() && self.has_real_time_order(transactions)? {
             return Ok(None);
         }
-        match self.violation_in(order.max(Order::Process), transactions, meter)? {
-            Some(_) if order == Order::Data => self.violation_in(order, transactions, meter),
+        match self.violation_in(order.max(Order::Process), transactions)? {
+            Some(_) if order == Order::Data => self.violation_in(order, transactions),
             found => Ok(found),
         }
     }
@@ -196,7 +200,6 @@ impl AxiomCheck<'_> {
         &self,
         order: Order,
         transactions: &mut Transactions<'_>,
-        meter: &Meter<'_>,
     ) -> Result<Option<Evidence>, Exhausted> {
         let accesses = accesses(transactions, self.lists, order);
         let mut constraints = match self.axiom {
@@ -207,14 +210,18 @@ impl AxiomCheck<'_> {
                 constraints
             }
             Axiom::Causal | Axiom::Snapshot | Axiom::ExclusiveSnapshot | Axiom::Serial => {
-                seen::constraints(&accesses, SessionOrders::ALL, meter)?
+                seen::constraints(&accesses, SessionOrders::ALL, self.meter)?
             }
         };
         constraints.extend(self.assumed_order(transactions));
         let level = self.isolation.level;
-        if let Some(found) =
-            contradiction::find(&accesses, SessionOrders::ALL, &constraints, Orders::One, meter)?
-        {
+        if let Some(found) = contradiction::find(
+            &accesses,
+            SessionOrders::ALL,
+            &constraints,
+            Orders::One,
+            self.meter,
+        )? {
             let anomaly =
                 found.evidence(&accesses, SessionOrders::ALL, level.name(), &*transactions);
             return Ok(Some(Evidence::Anomaly(anomaly)));
@@ -222,9 +229,9 @@ impl AxiomCheck<'_> {
         if matches!(self.axiom, Axiom::MonotonicView | Axiom::Atomic | Axiom::Causal) {
             return Ok(None);
         }
-        let anomaly = self.anomaly_of_keys(transactions, meter)?;
+        let anomaly = self.anomaly_of_keys(transactions)?;
         if anomaly.is_some()
-            || self.has_order(transactions, &accesses, constraints, Effort::Complete, meter)?
+            || self.has_order(transactions, &accesses, constraints, Effort::Complete)?
         {
             return Ok(anomaly);
         }
@@ -262,7 +269,6 @@ impl AxiomCheck<'_> {
     fn anomaly_of_keys(
         &self,
         transactions: &mut Transactions<'_>,
-        meter: &Meter<'_>,
     ) -> Result<Option<Evidence>, Exhausted> {
         let level = self.isolation.level;
         let assumption = Assumption::implied_by(level);
@@ -271,19 +277,13 @@ impl AxiomCheck<'_> {
         }
         let mut results = Results::default();
         let isolation = Isolation { assumption, ..self.isolation.clone() };
-        isolation.find_anomalies(transactions, &mut results, meter)?;
-        let violates = vec![level.name().to_owned()];
-        let anomaly = results.worst(level).cloned();
-        Ok(anomaly.map(|anomaly| Evidence::Anomaly(IsolationAnomaly { violates, ..anomaly })))
+        isolation.find_anomalies(transactions, &mut results, self.meter)?;
+        Ok(results.worst(level).map(|anomaly| violation_of(level, anomaly)))
     }
 
     /// Fast path: returns whether the greedy search finds a commit order that also respects real
     /// time.
-    fn has_real_time_order(
-        &self,
-        transactions: &Transactions<'_>,
-        meter: &Meter<'_>,
-    ) -> Result<bool, Exhausted> {
+    fn has_real_time_order(&self, transactions: &Transactions<'_>) -> Result<bool, Exhausted> {
         let accesses = &accesses(transactions, None, Order::Realtime);
         let are_unknown =
             (0..accesses.operation_count()).filter(|operation| !accesses.is_known(*operation));
@@ -291,12 +291,13 @@ impl AxiomCheck<'_> {
             return Ok(false);
         }
         let moments = transactions.moments(transactions.with_effect());
-        let found = real_time::constraints(accesses, &moments, meter).and_then(|constraints| {
-            // Nothing precedes an initial value.
-            let is_possible = constraints.iter().all(|constraint| constraint.after != INITIAL);
-            Ok(is_possible
-                && self.has_order(transactions, accesses, constraints, Effort::Greedy, meter)?)
-        });
+        let found =
+            real_time::constraints(accesses, &moments, self.meter).and_then(|constraints| {
+                // Nothing precedes an initial value.
+                let is_possible = constraints.iter().all(|constraint| constraint.after != INITIAL);
+                Ok(is_possible
+                    && self.has_order(transactions, accesses, constraints, Effort::Greedy)?)
+            });
         match found {
             Err(Exhausted::Steps | Exhausted::Memory(_)) => Ok(false),
             found => found,
@@ -311,13 +312,12 @@ impl AxiomCheck<'_> {
         accesses: &Accesses,
         constraints: Vec<Constraint>,
         effort: Effort,
-        meter: &Meter<'_>,
     ) -> Result<bool, Exhausted> {
         let constraints =
             self.lists.map_or(constraints, |lists| order_of_appends(transactions, lists));
         if self.axiom == Axiom::Serial {
             let ends = ends(transactions, false);
-            return sequence::exists(accesses, &constraints, &ends, false, effort, meter);
+            return sequence::exists(accesses, &constraints, &ends, false, effort, self.meter);
         }
         let is_exclusive = self.axiom == Axiom::ExclusiveSnapshot;
         // After the split, the second operation of each transaction is its commit. The two
@@ -335,7 +335,7 @@ impl AxiomCheck<'_> {
         let constraints: Vec<Constraint> = constraints.iter().map(of_commits).collect();
         let accesses = accesses.split();
         let ends = ends(transactions, true);
-        sequence::exists(&accesses, &constraints, &ends, is_exclusive, effort, meter)
+        sequence::exists(&accesses, &constraints, &ends, is_exclusive, effort, self.meter)
     }
 }
 
@@ -462,9 +462,9 @@ impl Describe for Transactions<'_> {
         self.keys[key as usize]
     }
 
-    fn value(&self, operation: u32, key: u32) -> Option<&Value> {
+    fn value(&self, operation: u32, key: u32) -> &Value {
         let is_written = |step: &&MicroOp<'_>| step.action == Action::Write && step.key == key;
         let written = self.steps(operation).iter().rev().find(is_written);
-        written.map(|step| step.value)
+        written.map_or(&Value::Nil, |step| step.value)
     }
 }

@@ -45,8 +45,12 @@ pub(super) trait Describe {
     fn recorded(&self, operation: u32) -> &Operation<'_>;
     /// Returns a key; nil if the history has a single register.
     fn key(&self, key: u32) -> &Value;
-    /// Returns the value that `operation` wrote to `key`.
-    fn value(&self, operation: u32, key: u32) -> Option<&Value>;
+    /// Returns the value that `operation` wrote to `key`; nil if it wrote none.
+    fn value(&self, operation: u32, key: u32) -> &Value;
+    /// Returns the index of an operation's invocation.
+    fn index(&self, operation: u32) -> u64 {
+        self.recorded(operation).invoke_index()
+    }
     /// Returns whether writes append to lists.
     fn has_lists(&self) -> bool {
         false
@@ -113,9 +117,9 @@ pub(super) fn case(
         _ => None,
     };
     IsolationAnomaly {
-        culprit: culprit.map(|culprit| transactions.recorded(culprit).invoke_index()),
+        culprit: culprit.map(|culprit| transactions.index(culprit)),
         name: anomaly.into(),
-        violates: weakest(anomaly),
+        violates: anomaly.violated().weakest().names(),
         is_allowed: false,
         what,
         transactions: involved
@@ -125,11 +129,6 @@ pub(super) fn case(
         dependencies: Vec::new(),
         is_shortest: true,
     }
-}
-
-/// Returns the weakest levels that an anomaly violates.
-fn weakest(anomaly: Phenomenon) -> Vec<String> {
-    anomaly.violated().weakest().names().into_iter().map(str::to_owned).collect()
 }
 
 /// Builds the evidence for a cycle.
@@ -155,7 +154,7 @@ pub(super) fn cycle(
     });
     let explain = |link, to, names: [&str; 2]| dependency(transactions, order, link, to, names);
     IsolationAnomaly {
-        violates: weakest(cycle.anomaly),
+        violates: cycle.anomaly.violated().weakest().names(),
         is_shortest: cycle.is_shortest,
         ..contradiction(cycle.anomaly.into(), &links, missed, transactions, explain)
     }
@@ -204,7 +203,7 @@ pub(super) fn contradiction(
     describer: &dyn Describe,
     explain: impl Fn(Link, u32, [&str; 2]) -> TransactionDependency,
 ) -> IsolationAnomaly {
-    let index = |position: usize| describer.recorded(links[position].transaction).invoke_index();
+    let index = |position: usize| describer.index(links[position].transaction);
     let edge = |position: usize, name: &dyn Fn(usize) -> String| {
         let next = (position + 1) % links.len();
         explain(links[position], links[next].transaction, [&name(position), &name(next)])

@@ -282,12 +282,8 @@ impl Graph {
     /// Returns the strongly connected components with more than one node, each sorted, in order of
     /// their first nodes.
     pub fn cyclic_parts(&self) -> Vec<Vec<u32>> {
-        let next = |node: u32, edge: &mut u32| {
-            let to = self.edges_of(node).get(*edge as usize)?.to;
-            *edge += 1;
-            Some(to)
-        };
-        let components = strongly_connected(self.nodes(), next);
+        let components =
+            strongly_connected(self.nodes(), |node| self.edges_of(node), |_, edge| Some(edge.to));
         let mut sizes = vec![0_u32; components.iter().max().map_or(0, |last| *last as usize + 1)];
         components.iter().for_each(|component| sizes[*component as usize] += 1);
         let mut part_of = vec![NONE; sizes.len()];
@@ -308,16 +304,9 @@ impl Graph {
 
     /// Returns whether some cycle has no edge of this kind.
     pub fn has_cycle_without(&self, label: Dependency) -> bool {
-        let next = |node: u32, edge: &mut u32| {
-            while let Some(taken) = self.edges_of(node).get(*edge as usize) {
-                *edge += 1;
-                if taken.label != label {
-                    return Some(taken.to);
-                }
-            }
-            None
-        };
-        let last = strongly_connected(self.nodes(), next).into_iter().max();
+        let follow = |_, edge: Edge| (edge.label != label).then_some(edge.to);
+        let last =
+            strongly_connected(self.nodes(), |node| self.edges_of(node), follow).into_iter().max();
         last.is_some_and(|last| last + 1 < self.nodes())
     }
 
@@ -356,11 +345,12 @@ impl<'g> IntoNeighbors for &'g Graph {
     }
 }
 
-/// Returns the component ID of each node. `next(node, cursor)` returns the next successor and
-/// advances the cursor, or returns `None` at the end.
-pub(super) fn strongly_connected(
+/// Returns the component ID of each node. `follow` returns the node that one of the `edges_of` a
+/// node leads to, or `None` to ignore that edge.
+pub(super) fn strongly_connected<'g>(
     nodes: u32,
-    next: impl Fn(u32, &mut u32) -> Option<u32>,
+    edges_of: impl Fn(u32) -> &'g [Edge],
+    follow: impl Fn(u32, Edge) -> Option<u32>,
 ) -> Vec<u32> {
     let mut found = vec![NONE; nodes as usize];
     let mut component = vec![NONE; nodes as usize];
@@ -381,9 +371,11 @@ pub(super) fn strongly_connected(
                 open.push(node);
                 path.push((node, 0));
             }
-            let Some((node, edge)) = path.last_mut() else { break };
+            let Some((node, cursor)) = path.last_mut() else { break };
             let node = *node;
-            if let Some(to) = next(node, edge) {
+            if let Some(&edge) = edges_of(node).get(*cursor as usize) {
+                *cursor += 1;
+                let Some(to) = follow(node, edge) else { continue };
                 if found[to as usize] == NONE {
                     entered = Some(to);
                 } else if component[to as usize] == NONE {

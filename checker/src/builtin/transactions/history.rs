@@ -15,7 +15,6 @@ use labrys_history::{Completion, Operation, Process, Value};
 use rustc_hash::FxHashMap;
 
 use super::DataModel;
-use crate::builtin::models::{wrong_argument, wrong_result};
 use crate::types::initial::Initial;
 use crate::types::model::ModelError;
 
@@ -190,23 +189,24 @@ impl<'h> Transactions<'h> {
         operations: &[Operation<'h>],
         initial: &Initial,
     ) -> Result<(), ModelError> {
-        let model = self.data.name();
+        let model = self.data.declaration();
         if operation.f() != TXN {
-            return Err(self.data.declaration().unknown_function(operation));
+            return Err(model.unknown_function(operation));
         }
         let transaction = self.outcomes.len() as u32;
-        let (outcome, steps) = match operation.completion() {
-            Completion::Ok { value, .. } => (Outcome::Committed, value),
-            Completion::Info { .. } => (Outcome::Unknown, operation.value()),
-            Completion::Fail { .. } => (Outcome::Aborted, operation.value()),
+        let steps = steps_of(operation);
+        let outcome = match operation.completion() {
+            Completion::Ok { .. } => Outcome::Committed,
+            Completion::Info { .. } => Outcome::Unknown,
+            Completion::Fail { .. } => Outcome::Aborted,
         };
         self.outcomes.push(outcome);
         let is_committed = outcome == Outcome::Committed;
         let wrong = || {
             if is_committed {
-                wrong_result(model, operation, EXPECTED, steps)
+                model.wrong_result(operation, EXPECTED, steps)
             } else {
-                wrong_argument(model, operation, EXPECTED)
+                model.wrong_argument(operation, EXPECTED)
             }
         };
         for step in steps.as_sequence().ok_or_else(wrong)? {
@@ -377,6 +377,11 @@ impl<'h> Transactions<'h> {
         &self.steps[self.positions(transaction)]
     }
 
+    /// Returns a transaction's reads in order.
+    pub fn reads(&self, transaction: u32) -> impl Iterator<Item = &MicroOp<'h>> {
+        self.steps(transaction).iter().filter(|step| step.action == Action::Read)
+    }
+
     /// Returns the name of a transaction in a sentence: `#12`.
     pub fn name(&self, transaction: u32) -> String {
         format!("#{}", self.operations[transaction as usize].invoke_index())
@@ -448,15 +453,19 @@ impl<'h> Transactions<'h> {
     }
 }
 
+/// Returns the micro-operations of a transaction, with their results if it committed.
+pub(super) fn steps_of<'h>(operation: &Operation<'h>) -> &'h Value {
+    match operation.completion() {
+        Completion::Ok { value, .. } => value,
+        Completion::Fail { .. } | Completion::Info { .. } => operation.value(),
+    }
+}
+
 /// Prefetches the values of `operations`, one nesting level at a time. The memory loads within a
 /// level are independent, so the CPU overlaps them. Walking one transaction at a time would stall
 /// on every load.
 fn preload(operations: &[Operation<'_>]) {
-    let results = operations.iter().map(|operation| match operation.completion() {
-        Completion::Ok { value, .. } => value,
-        Completion::Fail { .. } | Completion::Info { .. } => operation.value(),
-    });
-    let results: Vec<&Value> = results.collect();
+    let results: Vec<&Value> = operations.iter().map(steps_of).collect();
     let mut level: Vec<&[Value]> = results.into_iter().filter_map(Value::as_sequence).collect();
     // Two levels: steps, then lists.
     for _ in 0..2 {
@@ -496,13 +505,7 @@ pub(super) fn elements(list: &Value) -> Option<&[Value]> {
 
 /// Returns the initial value of `key`.
 pub(super) fn initial_value(initial: &Initial, key: &Value) -> Value {
-    match initial {
-        Initial::Value(Value::Map(entries)) => {
-            let entry = entries.iter().find(|(other, _)| other == key);
-            entry.map(|(_, value)| value.clone()).unwrap_or_default()
-        }
-        Initial::Value(value) => value.clone(),
-        Initial::ByKey(by_key) => by_key.get(key).cloned().unwrap_or_default(),
-        Initial::Unknown => Value::Nil,
-    }
+    let Initial::Value(Value::Map(entries)) = initial else { return initial.of(Some(key)) };
+    let entry = entries.iter().find(|(other, _)| other == key);
+    entry.map(|(_, value)| value.clone()).unwrap_or_default()
 }

@@ -64,8 +64,8 @@ impl Lists {
             reads.map(|&read| Longest { read, initial: 0, aborted: None }).collect();
         let versions = versions_of(&mut longest, transactions, is_initial_known, results);
         let unclear = check_reads(&longest, transactions, results);
-        let mut lists = Lists { order: Vec::new(), starts: vec![0], after: Vec::new() };
-        lists.after = vec![NONE; transactions.versions.len()];
+        let after = vec![NONE; transactions.versions.len()];
+        let mut lists = Lists { order: Vec::new(), starts: vec![0], after };
         for versions in &versions {
             find_dirty_updates(versions, transactions, results);
             for &version in versions {
@@ -130,8 +130,7 @@ impl Lists {
         let committed = || transactions.with_effect().filter(|one| transactions.is_committed(*one));
         let mut last_read = vec![0; transactions.keys.len()];
         for reader in committed() {
-            for read in transactions.steps(reader).iter().filter(|step| step.action == Action::Read)
-            {
+            for read in transactions.reads(reader) {
                 last_read[read.key as usize] = began(reader).max(last_read[read.key as usize]);
             }
         }
@@ -146,12 +145,10 @@ impl Lists {
             Some((writer, ended, append))
         })?;
         let misses = |step: &MicroOp<'_>| {
-            step.action == Action::Read
-                && step.key == append.key
-                && self.precedes(step.version, append.version)
+            step.key == append.key && self.precedes(step.version, append.version)
         };
-        let reader = committed()
-            .find(|one| began(*one) > ended && transactions.steps(*one).iter().any(misses))?;
+        let reader =
+            committed().find(|one| began(*one) > ended && transactions.reads(*one).any(misses))?;
         Some(lost_append(transactions, self, [reader, writer], append.version))
     }
 
@@ -275,9 +272,7 @@ fn check_reads<'h>(
 ) -> Vec<u32> {
     let mut contradicting: Vec<(u32, u32, &'h [Value])> = Vec::new();
     for transaction in transactions.with_effect() {
-        for step in
-            transactions.steps(transaction).iter().filter(|step| step.action == Action::Read)
-        {
+        for step in transactions.reads(transaction) {
             let longest = &longest[step.key as usize];
             // The common case: avoid loading the list from memory again.
             if !longest.read.is_contradicted && longest.initial == 0 && longest.aborted.is_none() {
@@ -287,18 +282,11 @@ fn check_reads<'h>(
             let initial = &longest.read.list[..longest.initial];
             if !list.starts_with(initial) {
                 results.add(transactions, Phenomenon::GarbageRead, || {
-                    let key = transactions.keys[step.key as usize];
-                    let list = format_list(list);
-                    let other = longest.read.reader;
-                    let initial = format_list(initial);
-                    let longest = format_list(longest.read.list);
-                    let [first, second] = [transaction, other].map(|one| transactions.name(one));
                     let what =
-                        format!("{first} read {list} from key {key}, but {second} read {longest}");
-                    (
-                        vec![transaction, other],
-                        format!("{what}, and no transaction appended {initial}"),
-                    )
+                        disagreement(transactions, transaction, step.key, list, longest.read);
+                    let what =
+                        format!("{what}, and no transaction appended {}", format_list(initial));
+                    (vec![transaction, longest.read.reader], what)
                 });
             }
             if !longest.read.list.starts_with(list) {
@@ -312,15 +300,9 @@ fn check_reads<'h>(
     }
     let mut unclear = Vec::new();
     for (reader, key, list) in contradicting {
-        let Longest { read: LongestRead { reader: other, list: longest, .. }, initial, .. } =
-            longest[key as usize];
+        let Longest { read: longest, initial, .. } = longest[key as usize];
         results.add(transactions, Phenomenon::IncompatibleOrder, || {
-            let key = transactions.keys[key as usize];
-            let list = format_list(list);
-            let longest = format_list(longest);
-            let [first, second] = [reader, other].map(|one| transactions.name(one));
-            let what = format!("{first} read {list} from key {key}, but {second} read {longest}");
-            (vec![reader, other], what)
+            (vec![reader, longest.reader], disagreement(transactions, reader, key, list, longest))
         });
         let mut shown: FxHashSet<u32> = FxHashSet::default();
         for element in list {
@@ -332,13 +314,27 @@ fn check_reads<'h>(
             if is_aborted(transactions, version) {
                 add_aborted_read(transactions, reader, version, results);
             } else if transactions.versions[version as usize].writer == NONE
-                && !longest[..initial].contains(element)
+                && !longest.list[..initial].contains(element)
             {
                 add_element(transactions, Phenomenon::GarbageRead, reader, version, results);
             }
         }
     }
     unclear
+}
+
+/// Contrasts the `list` that `reader` read from `key` with the `longest` one.
+fn disagreement(
+    transactions: &Transactions<'_>,
+    reader: u32,
+    key: u32,
+    list: &[Value],
+    longest: LongestRead<'_>,
+) -> String {
+    let key = transactions.keys[key as usize];
+    let [first, second] = [reader, longest.reader].map(|one| transactions.name(one));
+    let [list, longest] = [list, longest.list].map(format_list);
+    format!("{first} read {list} from key {key}, but {second} read {longest}")
 }
 
 /// Checks that an element follows the same transaction's previous append. `has_appeared` says

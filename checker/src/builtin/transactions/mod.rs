@@ -66,7 +66,7 @@ pub use rw_register::Assumption;
 use rw_register::Registers;
 
 pub use crate::builtin::declaration::DataModel;
-use crate::builtin::models::{ModelChoiceError, wrong_initial};
+use crate::builtin::models::ModelChoiceError;
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::initial::Initial;
 use crate::types::model::ModelError;
@@ -88,11 +88,10 @@ impl DataModel {
     pub fn meant_by(history: &History, sample_size: usize) -> Option<DataModel> {
         let groups = history.by_key();
         let is_meant = |data: &DataModel| {
-            let mut read = groups.iter().map(|(_, operations)| {
+            groups.iter().all(|(_, operations)| {
                 let first = operations.iter().take(sample_size).cloned().collect();
-                Transactions::read_steps(*data, first, &Initial::Unknown)
-            });
-            read.all(|transactions| transactions.is_ok())
+                Transactions::read_steps(*data, first, &Initial::Unknown).is_ok()
+            })
         };
         if groups.is_empty() { None } else { DataModel::ALL.into_iter().find(is_meant) }
     }
@@ -168,12 +167,11 @@ impl Isolation {
     /// Returns the kinds of edges that a cycle may use at this level: always data dependencies,
     /// plus process order and real-time order if the level guarantees them.
     fn orders(&self) -> Vec<Order> {
-        let includes = |name| self.level.included().contains(Level::expect_named(name));
         let mut orders = vec![Order::Data];
-        if includes("strong-session-read-uncommitted") {
+        if self.level.orders_sessions() {
             orders.push(Order::Process);
         }
-        if includes("strong-read-uncommitted") {
+        if self.level.orders_by_real_time() {
             orders.push(Order::Realtime);
         }
         orders
@@ -190,7 +188,7 @@ impl Isolation {
                 if self.data == DataModel::ListAppend
                     && history::elements(value).is_none_or(|elements| !elements.is_empty()) =>
             {
-                Err(wrong_initial(self.data.name(), "nil, [] or unknown", value))
+                Err(self.data.declaration().wrong_initial("nil, [] or unknown", value))
             }
             Initial::Value(_) | Initial::ByKey(_) | Initial::Unknown => Ok(initial),
         }
@@ -204,7 +202,7 @@ impl Isolation {
         meter: &Meter<'_>,
     ) -> Result<Option<Lists>, Exhausted> {
         meter.check_memory(transactions.bytes())?;
-        let is_initial_known = matches!(self.initial, Initial::Value(_) | Initial::ByKey(_));
+        let is_initial_known = self.initial != Initial::Unknown;
         let has_lists = self.data == DataModel::ListAppend;
         let lists = has_lists.then(|| Lists::infer(transactions, is_initial_known, results));
         let accesses = within::accesses(transactions, is_initial_known, results);
@@ -282,7 +280,7 @@ impl Isolation {
         let may_be_allowed = |cycle: &cycles::Cycle| {
             matches!(cycle.anomaly, Phenomenon::Cycle(Shape::GNonadjacent | Shape::G2, Order::Data))
         };
-        if self.level.included().contains(Level::expect_named("update-serializable"))
+        if self.level.includes("update-serializable")
             && results.among_updates.is_none()
             && found.cycles.iter().any(may_be_allowed)
         {

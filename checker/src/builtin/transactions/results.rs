@@ -1,5 +1,7 @@
 //! Collects the anomalies of a history, and derives the verdict on an isolation level.
 
+use std::collections::BTreeMap;
+
 use labrys_sort::SharedSort as _;
 use serde_json::json;
 
@@ -10,7 +12,6 @@ use super::explain;
 use super::history::Transactions;
 use crate::types::verdict::{
     Anomaly, CheckVerdict, Evidence, IsolationAnomaly, LevelsVerdict, UnknownKind, Validity,
-    statistics,
 };
 
 /// Maximum number of instances of each anomaly in the evidence. The statistics count all of them.
@@ -20,7 +21,7 @@ const CASES_SHOWN: usize = 10;
 #[derive(Debug, Default)]
 pub(super) struct Results {
     /// Sorted by severity.
-    cases: Vec<(Phenomenon, Cases)>,
+    cases: BTreeMap<Phenomenon, Cases>,
     /// Evidence from the exact check (`decider`) that the requested level is violated, although no
     /// named anomaly shows it.
     pub violation: Option<Evidence>,
@@ -69,21 +70,13 @@ impl Results {
         edges: usize,
         evidence: impl FnOnce() -> IsolationAnomaly,
     ) {
-        let cases = self.cases_of(anomaly);
+        let cases = self.cases.entry(anomaly).or_default();
         cases.number += 1;
         let position = cases.shown.partition_point(|other| other.dependencies.len() <= edges);
         if position < CASES_SHOWN {
             cases.shown.insert(position, evidence());
             cases.shown.truncate(CASES_SHOWN);
         }
-    }
-
-    fn cases_of(&mut self, anomaly: Phenomenon) -> &mut Cases {
-        let position = self.cases.partition_point(|(other, _)| *other < anomaly);
-        if self.cases.get(position).is_none_or(|(other, _)| *other != anomaly) {
-            self.cases.insert(position, (anomaly, Cases::default()));
-        }
-        &mut self.cases[position].1
     }
 
     /// Marks `levels` as undecided.
@@ -94,10 +87,7 @@ impl Results {
 
     /// Returns all levels that the anomalies violate.
     pub fn violated(&self) -> Levels {
-        self.cases
-            .iter()
-            .map(|(anomaly, _)| anomaly.violated())
-            .fold(Levels::default(), Levels::union)
+        self.cases.keys().map(|anomaly| anomaly.violated()).fold(Levels::default(), Levels::union)
     }
 
     /// Returns the levels that are violated or undecided.
@@ -149,25 +139,20 @@ impl Results {
         let weakest = violated.weakest();
         let levels = Some(LevelsVerdict {
             requested: level.name().to_owned(),
-            violated: weakest.names().into_iter().map(str::to_owned).collect(),
+            violated: weakest.names(),
             satisfied: Vec::new(),
             not_ruled_out: self.not_ruled_out(level),
             unordered_values: self.unordered as u64,
         });
-        let statistics = statistics(vec![
+        let statistics = vec![
             ("anomalies", numbers.into()),
             ("also-not", json!(violated.without(weakest).names())),
-        ]);
+        ];
         CheckVerdict {
-            checker: Isolation::NAME.to_owned(),
-            validity,
-            reason,
-            partitions: Vec::new(),
             evidence,
             levels,
             held_before: self.held_before.into_iter().collect(),
-            not_checked: Vec::new(),
-            statistics,
+            ..CheckVerdict::new(Isolation::NAME, validity, reason, statistics)
         }
     }
 
@@ -185,7 +170,7 @@ impl Results {
             is_like_violation && !anomaly.violated().contains(level)
         };
         let mut anomalies = Vec::from_iter(self.lost.clone());
-        for (anomaly, cases) in self.cases.iter().filter(|(anomaly, _)| !is_repeated(*anomaly)) {
+        for (anomaly, cases) in self.cases.iter().filter(|(anomaly, _)| !is_repeated(**anomaly)) {
             let is_allowed = !anomaly.violated().contains(level);
             let shown = cases.shown.iter().cloned();
             anomalies.extend(shown.map(|case| IsolationAnomaly { is_allowed, ..case }));
@@ -214,8 +199,8 @@ impl Results {
         // A cycle that violates consistent view also violates parallel snapshot isolation. Elle's
         // lattice does not record this; see Cerone and Gotsman, cited in `decider.rs`.
         if violated.contains(Level::expect_named("consistent-view")) {
-            left.retain(|name| *name != "parallel-snapshot-isolation");
+            left.retain(|name| name != "parallel-snapshot-isolation");
         }
-        left.into_iter().map(str::to_owned).collect()
+        left
     }
 }

@@ -16,7 +16,7 @@ use super::anomalies::Phenomenon;
 use super::consistency::Level;
 use super::explain::{VersionOrder, brief};
 use super::graph::{Dependency, Edges};
-use super::history::{Action, INITIAL, NONE, Transactions, Version};
+use super::history::{INITIAL, NONE, Transactions, Version};
 use super::results::Results;
 use super::seen::Constraint;
 use super::within::Access;
@@ -48,10 +48,9 @@ impl Assumption {
 
     /// Returns the assumption that `level` guarantees.
     pub(super) fn implied_by(level: Level) -> Assumption {
-        let includes = |name| level.included().contains(Level::expect_named(name));
-        if includes("strong-snapshot-isolation") {
+        if level.includes("strong-snapshot-isolation") {
             Assumption::LinearizableKeys
-        } else if includes("strong-session-snapshot-isolation") {
+        } else if level.includes("strong-session-snapshot-isolation") {
             Assumption::SequentialKeys
         } else {
             Assumption::Nothing
@@ -143,9 +142,7 @@ impl Registers {
         edges: &mut Edges,
     ) {
         for transaction in transactions.with_effect() {
-            for step in
-                transactions.steps(transaction).iter().filter(|step| step.action == Action::Read)
-            {
+            for step in transactions.reads(transaction) {
                 if let Some(writer) = transactions.writer(step.version) {
                     edges.add(writer, transaction, Dependency::WriteRead);
                 }

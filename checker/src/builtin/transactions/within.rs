@@ -202,9 +202,7 @@ pub(super) fn find_initial_values(transactions: &Transactions<'_>, results: &mut
     // The first such value of each key, and its reader.
     let mut initial_reads: Vec<Option<(u32, &Value)>> = vec![None; transactions.keys.len()];
     for transaction in transactions.with_effect() {
-        for step in
-            transactions.steps(transaction).iter().filter(|step| step.action == Action::Read)
-        {
+        for step in transactions.reads(transaction) {
             let version = transactions.versions.get(step.version as usize);
             if step.version != INITIAL && version.is_none_or(|version| version.writer != NONE) {
                 continue;

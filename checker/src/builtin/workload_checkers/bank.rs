@@ -20,19 +20,18 @@ use std::collections::BTreeSet;
 
 use labrys_history::{Completion, Operation, Text, Value};
 
-use super::WorkloadChecker;
-use super::violations::Violations;
 use crate::builtin::declaration::{
     Declaration, Detection, Inference, InitialValue, Keys, Property, Time,
 };
 use crate::builtin::models::accounts::ACCOUNTS;
-use crate::builtin::models::{account, balances, without_balance, wrong_initial, wrong_result};
+use crate::builtin::models::{account, balances, without_balance};
+use crate::builtin::violations::Violations;
 use crate::types::checker::CheckError;
 use crate::types::initial::Initial;
 use crate::types::verdict::Anomaly;
 
 pub(crate) static BANK: Declaration = Declaration {
-    name: NAME,
+    name: "bank",
     description: "transfer, read of all balances: the total is constant; --initial TOTAL \
         (default: taken from the first read)",
     functions: ACCOUNTS.functions,
@@ -45,14 +44,9 @@ pub(crate) static BANK: Declaration = Declaration {
         only_if: |operations| transfers(operations).next().is_some(),
         yields_to: &[&ACCOUNTS],
     },
-    property: Property::Workload {
-        checker: |initial| WorkloadChecker::boxed(&BANK, check, initial),
-        implied_by: Some(&ACCOUNTS),
-    },
+    property: Property::Workload { check, implied_by: Some(&ACCOUNTS) },
     not_checked: &["the effect of each transfer on later reads (--model accounts)"],
 };
-
-const NAME: &str = "bank";
 
 /// With more matching transfers than this, a message names none.
 const MAX_MATCHING: usize = 3;
@@ -92,7 +86,7 @@ fn check(
 ) -> Result<(), CheckError> {
     let initial = &initial.of(None);
     let expected = "a sum such as 100, or the balances {0 50, 1 50}";
-    let mut rules = Rules::of(initial).ok_or_else(|| wrong_initial(NAME, expected, initial))?;
+    let mut rules = Rules::of(initial).ok_or_else(|| BANK.wrong_initial(expected, initial))?;
     let initially_nil = without_balance(initial);
     let named = transfers(operations)
         .flat_map(|transfer| ["from", "to"].map(|end| transfer.value().get(end)));
@@ -106,9 +100,9 @@ fn check(
             "read" => {}
             _ => return Err(BANK.unknown_function(operation).into()),
         }
-        let Completion::Ok { value, .. } = operation.completion() else { continue };
+        let Some(value) = operation.result() else { continue };
         let balances = balances(value)
-            .ok_or_else(|| wrong_result(NAME, operation, "the balances {0 50, 1 50}", value))?;
+            .ok_or_else(|| BANK.wrong_result(operation, "the balances {0 50, 1 50}", value))?;
         violations.observe(1);
         if let Some(account) =
             without_balance(value).iter().find(|account| !initially_nil.contains(account))
@@ -231,8 +225,7 @@ fn half_applied<'a, 'h>(
     difference: i128,
 ) -> Vec<&'a Operation<'h>> {
     let matches = |transfer: &&Operation<'_>| {
-        let is_open = matches!(transfer.completion(), Completion::Info { .. });
-        let may_end_since = is_open || transfer.completed_at() >= Some(since);
+        let may_end_since = transfer.is_unknown() || transfer.completed_at() >= Some(since);
         amount(transfer).abs() == difference.abs()
             && Some(transfer.invoked_at()) < read.completed_at()
             && may_end_since
@@ -268,12 +261,8 @@ fn name_matching(matching: &[&Operation<'_>]) -> (String, Vec<u64>) {
 }
 
 fn has_transfer_before(operations: &[Operation<'_>], read: &Operation<'_>) -> bool {
-    let is_ok = |operation: &Operation<'_>| matches!(operation.completion(), Completion::Ok { .. });
-    operations.iter().any(|operation| {
-        operation.f() == "transfer"
-            && is_ok(operation)
-            && operation.completed_at() < Some(read.invoked_at())
-    })
+    transfers(operations)
+        .any(|transfer| transfer.is_ok() && transfer.completed_at() < Some(read.invoked_at()))
 }
 
 /// Checks each balance in a final read. It must lie in the range that results from the initial

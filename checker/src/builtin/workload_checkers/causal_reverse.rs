@@ -11,22 +11,21 @@
 //! invoked before the read completed. O(n log n), where n counts the writes and all values that
 //! were read.
 
-use labrys_history::{Completion, Operation, Value};
+use labrys_history::{Operation, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::WorkloadChecker;
-use super::violations::Violations;
 use crate::builtin::declaration::{
     Declaration, Detection, Function, InitialValue, Keys, Property, Time,
 };
 use crate::builtin::inference::preexisting;
-use crate::builtin::models::{elements, wrong_argument, wrong_initial, wrong_result};
+use crate::builtin::models::elements;
+use crate::builtin::violations::Violations;
 use crate::types::checker::CheckError;
 use crate::types::initial::Initial;
 use crate::types::verdict::Anomaly;
 
 pub(crate) static CAUSAL_REVERSE: Declaration = Declaration {
-    name: NAME,
+    name: "causal-reverse",
     description: "write, read of all values: a read that sees a write also sees all earlier \
         writes; --initial VALUES (default: [])",
     functions: &[Function::query(&["read"]), Function::update(&["write"])],
@@ -36,20 +35,14 @@ pub(crate) static CAUSAL_REVERSE: Declaration = Declaration {
     inference: preexisting::LEAST,
     time: Time::Order,
     detection: Detection::ByShape(is_shown_by),
-    property: Property::Workload {
-        checker: |initial| WorkloadChecker::boxed(&CAUSAL_REVERSE, check, initial),
-        implied_by: None,
-    },
+    property: Property::Workload { check, implied_by: None },
     not_checked: &[],
 };
-
-const NAME: &str = "causal-reverse";
 
 /// Returns whether the operations write integers and read sets, which rules out a register.
 fn is_shown_by(operations: &[Operation<'_>]) -> bool {
     let reads_set = |operation: &Operation<'_>| {
-        operation.f() == "read"
-            && matches!(operation.completion(), Completion::Ok { value: Value::Set(_), .. })
+        operation.f() == "read" && matches!(operation.result(), Some(Value::Set(_)))
     };
     let writes_number = |operation: &Operation<'_>| {
         operation.f() == "write" && operation.value().as_int().is_some()
@@ -66,24 +59,24 @@ fn check(
 ) -> Result<(), CheckError> {
     let initial_value = initial.of(None);
     let initial: FxHashSet<&Value> = elements(&initial_value)
-        .ok_or_else(|| wrong_initial(NAME, "values, such as [1 2]", &initial_value))?
+        .ok_or_else(|| CAUSAL_REVERSE.wrong_initial("values, such as [1 2]", &initial_value))?
         .iter()
         .collect();
     let mut writes = Vec::new();
     let mut numbers = FxHashMap::default();
     for operation in operations.iter().filter(|operation| operation.f() == "write") {
-        if matches!(operation.completion(), Completion::Fail { .. }) {
+        if operation.has_failed() {
             continue;
         }
         if numbers.insert(operation.value(), writes.len()).is_some() {
-            return Err(wrong_argument(NAME, operation, "a value that is written only once").into());
+            let expected = "a value that is written only once";
+            return Err(CAUSAL_REVERSE.wrong_argument(operation, expected).into());
         }
         writes.push(operation);
     }
     // The successful writes in completion order, and each write's position in that order.
-    let is_ok = |write: &Operation<'_>| matches!(write.completion(), Completion::Ok { .. });
     let end = |(number, write): (usize, &&Operation<'_>)| {
-        if is_ok(write) { write.completed_at().map(|end| (end, number)) } else { None }
+        if write.is_ok() { write.completed_at().map(|end| (end, number)) } else { None }
     };
     let mut completed: Vec<(u64, usize)> = writes.iter().enumerate().filter_map(end).collect();
     completed.sort_unstable();
@@ -94,11 +87,11 @@ fn check(
     // For each write, the last read that observed it.
     let mut observed_by = vec![usize::MAX; writes.len()];
     for (read, operation) in operations.iter().enumerate() {
-        match (operation.f(), operation.completion()) {
+        match (operation.f(), operation.result()) {
             ("write", _) => continue,
-            ("read", Completion::Ok { value, .. }) => {
+            ("read", Some(value)) => {
                 let values = elements(value).ok_or_else(|| {
-                    wrong_result(NAME, operation, "a collection of values", value)
+                    CAUSAL_REVERSE.wrong_result(operation, "a collection of values", value)
                 })?;
                 let mut observed: Vec<usize> = Vec::new();
                 for value in values {

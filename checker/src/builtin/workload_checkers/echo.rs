@@ -9,13 +9,12 @@
 //!
 //! O(n).
 
-use labrys_history::{Completion, Operation};
+use labrys_history::Operation;
 
-use super::WorkloadChecker;
-use super::violations::Violations;
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property, Time,
 };
+use crate::builtin::violations::Violations;
 use crate::types::checker::CheckError;
 use crate::types::initial::Initial;
 use crate::types::verdict::Anomaly;
@@ -30,10 +29,7 @@ pub(crate) static ECHO: Declaration = Declaration {
     inference: Inference::Refused,
     time: Time::Ignored,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[] },
-    property: Property::Workload {
-        checker: |initial| WorkloadChecker::boxed(&ECHO, check, initial),
-        implied_by: None,
-    },
+    property: Property::Workload { check, implied_by: None },
     not_checked: &[],
 };
 
@@ -46,7 +42,7 @@ fn check(
         if operation.f() != "echo" {
             return Err(ECHO.unknown_function(operation).into());
         }
-        let Completion::Ok { value: reply, .. } = operation.completion() else { continue };
+        let Some(reply) = operation.result() else { continue };
         violations.observe(1);
         let request = operation.value();
         if reply != request && reply.get("echo") != Some(request) {

@@ -19,18 +19,16 @@
 //!
 //! O(n log n), and O(n) more for each final read.
 
-use labrys_history::{Completion, Operation, Value};
+use labrys_history::{Operation, Value};
 
-use super::is_marked_final;
-use super::violations::Violations;
-use super::{FINAL_FIELDS, WorkloadChecker};
+use super::{FINAL_FIELDS, is_marked_final};
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Time,
 };
 use crate::builtin::models::{Counter, CounterCall};
+use crate::builtin::violations::Violations;
 use crate::types::checker::CheckError;
-use crate::types::initial::Candidates;
-use crate::types::initial::Initial;
+use crate::types::initial::{Candidates, Initial};
 use crate::types::model::Model;
 use crate::types::verdict::{Anomaly, UnknownKind};
 
@@ -50,10 +48,7 @@ pub(crate) static EVENTUAL_COUNTER: Declaration = Declaration {
     inference: Inference::Candidates { candidates, is_plausible, open: None },
     time: Time::Order,
     detection: Detection::ByShape(is_shown_by),
-    property: Property::Workload {
-        checker: |initial| WorkloadChecker::boxed(&EVENTUAL_COUNTER, check, initial),
-        implied_by: None,
-    },
+    property: Property::Workload { check, implied_by: None },
     not_checked: &[],
 };
 
@@ -112,11 +107,8 @@ fn check(
             format!("convergence was not observed: final reads returned both {first} and {other}"),
         );
     }
-    let has_result = |read: &Operation<'_>| {
-        matches!(read.completion(), Completion::Ok { value: Value::Int(_), .. })
-    };
     let mut last = operations.iter().filter(|operation| is_marked_final(operation)).peekable();
-    if last.peek().is_none() || !last.all(has_result) {
+    if last.peek().is_none() || !last.all(has_total) {
         violations.mark_unknown(
             UnknownKind::Incomplete,
             "convergence was not observed: it needs reads with the field `final`, and all of them \
@@ -166,9 +158,12 @@ fn begun_before(read: &Operation<'_>, updates: Numbers<'_, '_>) -> usize {
     updates.partition_point(|(update, _)| Some(update.invoked_at()) <= read.completed_at())
 }
 
+fn has_total(read: &Operation<'_>) -> bool {
+    matches!(read.result(), Some(Value::Int(_)))
+}
+
 fn precedes(operation: &Operation<'_>, read: &Operation<'_>) -> bool {
-    matches!(operation.completion(), Completion::Ok { .. })
-        && operation.completed_at() < Some(read.invoked_at())
+    operation.is_ok() && operation.completed_at() < Some(read.invoked_at())
 }
 
 /// Returns the range of totals that a final read may return.
@@ -185,9 +180,6 @@ fn final_totals(initial: i128, read: &Operation<'_>, updates: Numbers<'_, '_>) -
 /// Returns whether the operations are those of a counter, and some final read returned a number.
 fn is_shown_by(operations: &[Operation<'_>]) -> bool {
     Calls::of(operations).is_ok_and(|Calls { updates, reads }| {
-        let has_total = |read: &Operation<'_>| {
-            matches!(read.completion(), Completion::Ok { value: Value::Int(_), .. })
-        };
         !updates.is_empty()
             && reads.iter().any(|(read, _)| is_marked_final(read) && has_total(read))
     })

@@ -9,14 +9,13 @@
 //!
 //! O(n log n).
 
-use labrys_history::{Completion, Operation, Value};
+use labrys_history::{Operation, Value};
 use rustc_hash::FxHashMap;
 
-use super::WorkloadChecker;
-use super::violations::Violations;
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property, Time,
 };
+use crate::builtin::violations::Violations;
 use crate::types::checker::CheckError;
 use crate::types::initial::Initial;
 use crate::types::verdict::Anomaly;
@@ -31,28 +30,17 @@ pub(crate) static UNIQUE_IDS: Declaration = Declaration {
     inference: Inference::Refused,
     time: Time::Ignored,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[] },
-    property: Property::Workload {
-        checker: |initial| WorkloadChecker::boxed(&UNIQUE_IDS, check_uniqueness, initial),
-        implied_by: None,
-    },
+    property: Property::Workload { check: check_uniqueness, implied_by: None },
     not_checked: &[],
 };
 
 pub(crate) static MONOTONIC_IDS: Declaration = Declaration {
     name: "monotonic-ids",
     description: "generate: IDs increase in real-time order",
-    functions: &[Function::query(&["generate"]).with_mode(Mode::ReadWrite)],
-    fields: &[],
-    keys: Keys::Independent,
-    initial: InitialValue::None,
-    inference: Inference::Refused,
     time: Time::Order,
     detection: Detection::Never,
-    property: Property::Workload {
-        checker: |initial| WorkloadChecker::boxed(&MONOTONIC_IDS, check_order, initial),
-        implied_by: None,
-    },
-    not_checked: &[],
+    property: Property::Workload { check: check_order, implied_by: None },
+    ..UNIQUE_IDS
 };
 
 /// Returns the IDs that clients received, with their operations.
@@ -66,14 +54,15 @@ fn generated<'o, 'h>(
         if operation.f() != "generate" {
             return Err(model.unknown_function(operation).into());
         }
-        match operation.completion() {
-            Completion::Ok { value: Value::Nil, .. } => {
+        match operation.result() {
+            Some(Value::Nil) => {
                 violations.add(Anomaly::MissingId, &[operation], "generate succeeded without an ID")
             }
-            Completion::Ok { value, .. } => generated.push((operation, value)),
-            _ => {}
+            Some(value) => generated.push((operation, value)),
+            None => {}
         }
     }
+    violations.observe(generated.len());
     Ok(generated)
 }
 
@@ -84,7 +73,6 @@ fn check_uniqueness(
     violations: &mut Violations,
 ) -> Result<(), CheckError> {
     let generated = generated(&UNIQUE_IDS, operations, violations)?;
-    violations.observe(generated.len());
     let mut by_id: FxHashMap<&Value, &Operation<'_>> = FxHashMap::default();
     for (operation, id) in generated {
         if let Some(first) = by_id.insert(id, operation) {
@@ -106,28 +94,23 @@ fn check_order(
     violations: &mut Violations,
 ) -> Result<(), CheckError> {
     let generated = generated(&MONOTONIC_IDS, operations, violations)?;
-    violations.observe(generated.len());
-    let end = |(number, (operation, _)): (usize, &(&Operation<'_>, &Value))| {
-        operation.completed_at().map(|end| (end, number))
-    };
-    let mut completed: Vec<(u64, usize)> = generated.iter().enumerate().filter_map(end).collect();
-    completed.sort_unstable();
-    // `greatest[i]` is the operation with the greatest ID among the first `i + 1` to complete.
-    let mut greatest: Vec<usize> = Vec::with_capacity(completed.len());
-    for (_, number) in &completed {
-        let before =
-            greatest.last().copied().filter(|before| generated[*before].1 >= generated[*number].1);
-        greatest.push(before.unwrap_or(*number));
+    let mut completed = generated.clone();
+    completed.sort_by_key(|(operation, _)| operation.completed_at());
+    // `greatest[i]` has the greatest ID among the first `i + 1` to complete.
+    let mut greatest = completed.clone();
+    for position in 1..greatest.len() {
+        if greatest[position - 1].1 >= greatest[position].1 {
+            greatest[position] = greatest[position - 1];
+        }
     }
     let mut by_id: FxHashMap<&Value, &Operation<'_>> = FxHashMap::default();
     for &(operation, id) in &generated {
         let duplicate = by_id.insert(id, operation);
-        let before = completed.partition_point(|(end, _)| *end < operation.invoked_at());
-        let not_less = before
-            .checked_sub(1)
-            .map(|last| generated[greatest[last]])
-            .filter(|(_, earlier)| *earlier >= id);
-        if let Some((first, other)) = not_less {
+        let before = completed
+            .partition_point(|(other, _)| other.completed_at() < Some(operation.invoked_at()));
+        if let Some(&(first, other)) = greatest[..before].last()
+            && other >= id
+        {
             let message = format!("{id} was generated after {other}");
             violations.add(Anomaly::NonMonotonicId, &[first, operation], &message);
         } else if let Some(first) = duplicate {

@@ -37,19 +37,17 @@
 use labrys_history::{Completion, Operation, Process, Value};
 use rustc_hash::FxHashMap;
 
-use super::WorkloadChecker;
-use super::violations::Violations;
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property, Time,
 };
-use crate::builtin::models::wrong_argument;
 use crate::builtin::transactions::shortest_cycles;
+use crate::builtin::violations::Violations;
 use crate::types::checker::CheckError;
 use crate::types::initial::Initial;
 use crate::types::verdict::{Anomaly, UnknownKind};
 
 pub(crate) static KAFKA: Declaration = Declaration {
-    name: NAME,
+    name: "kafka",
     description: "logs of records: txn, send, poll, assign, subscribe; no record is lost, skipped \
         or duplicated",
     functions: &[
@@ -69,14 +67,9 @@ pub(crate) static KAFKA: Declaration = Declaration {
     inference: Inference::ByChecker { shows_earlier_state },
     time: Time::Order,
     detection: Detection::ByShape(is_shown_by),
-    property: Property::Workload {
-        checker: |initial| WorkloadChecker::boxed(&KAFKA, check, initial),
-        implied_by: None,
-    },
+    property: Property::Workload { check, implied_by: None },
     not_checked: &[],
 };
-
-const NAME: &str = "kafka";
 
 struct Record<'h> {
     log: usize,
@@ -143,9 +136,9 @@ impl<'h> Logs<'h> {
     fn add_steps(&mut self, operations: &[Operation<'h>], number: usize) -> Option<()> {
         let operation = &operations[number];
         let invoked = operation.value().as_sequence()?;
-        let (steps, is_ok) = match operation.completion() {
-            Completion::Ok { value, .. } => (value.as_sequence()?, true),
-            _ => (invoked, false),
+        let (steps, is_ok) = match operation.result() {
+            Some(value) => (value.as_sequence()?, true),
+            None => (invoked, false),
         };
         for (position, step) in steps.iter().enumerate() {
             let step = step.as_sequence()?;
@@ -231,12 +224,12 @@ impl<'h> Logs<'h> {
     fn add_simple(&mut self, operations: &[Operation<'h>], number: usize) -> Option<()> {
         let operation = &operations[number];
         let log = operation.key().unwrap_or(&Value::Int(0));
-        match (operation.f(), operation.completion()) {
-            ("produce", Completion::Ok { value, .. }) => {
+        match (operation.f(), operation.result()) {
+            ("produce", Some(value)) => {
                 self.add_send(operations, number, log, operation.value(), Some(value.as_int()?))
             }
             ("produce", _) => self.add_send(operations, number, log, operation.value(), None),
-            (_, Completion::Ok { value, .. }) => {
+            (_, Some(value)) => {
                 operation.value().as_int()?;
                 self.polls += 1;
                 self.add_polled(operations, number, log, value)?;
@@ -340,18 +333,17 @@ impl<'h> Logs<'h> {
             let Record { log, rank, .. } = self.records[access.record];
             first_sent[log] = first_sent[log].min(rank.unwrap_or(usize::MAX));
         }
-        let empty = Initial::Value(Value::Nil);
         let mut unseen = 0;
         for record in &self.records {
             if let Some(poll) = record.polled_by {
                 let is_new = record.rank.is_some_and(|rank| rank >= first_sent[record.log]);
-                let initial = if is_new { &empty } else { initial };
-                self.check_sender(record, poll, operations, initial, violations);
+                let may_be_initial = !is_new && *initial == Initial::Unknown;
+                self.check_sender(record, poll, operations, may_be_initial, violations);
                 continue;
             }
-            let is_acknowledged =
-                |send: &usize| matches!(operations[*send].completion(), Completion::Ok { .. });
-            let Some(send) = record.sent_by.filter(is_acknowledged) else { continue };
+            let Some(send) = record.sent_by.filter(|send| operations[*send].is_ok()) else {
+                continue;
+            };
             if record.rank.is_some() && record.rank < last[record.log] {
                 let message = format!(
                     "{} was sent and never polled, but later records were",
@@ -381,13 +373,13 @@ impl<'h> Logs<'h> {
 
     /// Checks that a send of `record` was invoked before `poll` completed, and did not fail. `poll`
     /// is the first operation that returned the record. If no send had been invoked, that is a
-    /// violation unless the initial contents are unknown.
+    /// violation unless the record `may_be_initial`.
     fn check_sender(
         &self,
         record: &Record<'_>,
         poll: usize,
         operations: &[Operation<'_>],
-        initial: &Initial,
+        may_be_initial: bool,
         violations: &mut Violations,
     ) {
         let had_begun = |began: u64| Some(began) <= operations[poll].completed_at();
@@ -407,12 +399,8 @@ impl<'h> Logs<'h> {
             }
             None => (format!("{description} was polled, but never sent"), vec![&operations[poll]]),
         };
-        match initial {
-            // It may be an initial record.
-            Initial::Unknown => {}
-            Initial::Value(_) | Initial::ByKey(_) => {
-                violations.add(Anomaly::UnexpectedRecord, &involved, &message)
-            }
+        if !may_be_initial {
+            violations.add(Anomaly::UnexpectedRecord, &involved, &message);
         }
     }
 
@@ -457,14 +445,12 @@ impl<'h> Logs<'h> {
         for (number, operation) in operations.iter().enumerate() {
             let process = operation.process();
             // An indeterminate poll may have advanced the position.
-            let is_unknown = matches!(operation.completion(), Completion::Info { .. });
-            if is_unknown || matches!(operation.f(), "assign" | "subscribe" | "fetch") {
+            if operation.is_unknown() || matches!(operation.f(), "assign" | "subscribe" | "fetch") {
                 assigned.insert(process, number);
             }
             while let Some(access) = accesses.next_if(|access| access.operation == number) {
                 let record = &self.records[access.record];
-                if !matches!(operation.completion(), Completion::Ok { .. }) || record.rank.is_none()
-                {
+                if !operation.is_ok() || record.rank.is_none() {
                     continue;
                 }
                 let Some(before) =
@@ -542,13 +528,13 @@ fn logs_of<'h>(operations: &[Operation<'h>]) -> Result<Logs<'h>, CheckError> {
             "txn" | "send" | "poll" => {
                 let expected = "steps [[:send key value] [:poll] …]";
                 logs.add_steps(operations, number)
-                    .ok_or_else(|| wrong_argument(NAME, operation, expected))?;
+                    .ok_or_else(|| KAFKA.wrong_argument(operation, expected))?;
             }
             "produce" | "fetch" => {
                 let expected = "`produce value` that returns its offset, or `fetch offset` that \
                     returns [[offset value] …]";
                 logs.add_simple(operations, number)
-                    .ok_or_else(|| wrong_argument(NAME, operation, expected))?;
+                    .ok_or_else(|| KAFKA.wrong_argument(operation, expected))?;
             }
             // Control operations in Jepsen's histories.
             "assign" | "subscribe" | "crash" | "debug-topic-partitions" => {}

@@ -13,16 +13,14 @@
 //! not x. The `rw-register` model reports the same anomaly as `G-nonadjacent-item` if the history
 //! contains the writes. O(n) on a valid history, where n counts the keys of all reads.
 
-use labrys_history::{Completion, MicroOp, Operation, Value};
+use labrys_history::{MicroOp, Operation, Value};
 use rustc_hash::FxHashMap;
 
-use super::WorkloadChecker;
-use super::violations::Violations;
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Time,
 };
-use crate::builtin::models::wrong_result;
 use crate::builtin::transactions::shortest_cycles;
+use crate::builtin::violations::Violations;
 use crate::types::checker::CheckError;
 use crate::types::initial::Initial;
 use crate::types::verdict::Anomaly;
@@ -37,10 +35,7 @@ pub(crate) static LONG_FORK: Declaration = Declaration {
     inference: Inference::Refused,
     time: Time::Ignored,
     detection: Detection::Never,
-    property: Property::Workload {
-        checker: |initial| WorkloadChecker::boxed(&LONG_FORK, check, initial),
-        implied_by: None,
-    },
+    property: Property::Workload { check, implied_by: None },
     not_checked: &[],
 };
 
@@ -74,18 +69,13 @@ fn check(
         if LONG_FORK.function(operation.f()).is_none() {
             return Err(LONG_FORK.unknown_function(operation).into());
         }
-        let Completion::Ok { value, .. } = operation.completion() else { continue };
+        let Some(value) = operation.result() else { continue };
         if !value
             .as_sequence()
             .is_some_and(|steps| steps.iter().all(|step| MicroOp::parse(step).is_some()))
         {
-            return Err(wrong_result(
-                LONG_FORK.name,
-                operation,
-                "micro-operations [[f key value] …]",
-                value,
-            )
-            .into());
+            let expected = "micro-operations [[f key value] …]";
+            return Err(LONG_FORK.wrong_result(operation, expected, value).into());
         }
         let Some(reads) = reads_of(value).filter(|reads| reads.len() > 1) else { continue };
         violations.observe(reads.iter().filter(|(_, value)| !value.is_nil()).count());
@@ -102,7 +92,7 @@ fn check(
             }
             if *values.entry(key).or_insert(value) != value {
                 let expected = "values of keys that are written only once";
-                return Err(wrong_result(LONG_FORK.name, operation, expected, value).into());
+                return Err(LONG_FORK.wrong_result(operation, expected, value).into());
             }
             observed.push((write, read));
         }

@@ -14,17 +14,16 @@ pub(crate) mod kafka;
 pub(crate) mod long_fork;
 pub(crate) mod set_full;
 pub(crate) mod total_queue;
-mod violations;
 pub(crate) mod write_skew;
 
 use labrys_history::{EventKind, History, Operation, Process, Value};
 
-use crate::builtin::declaration::{Declaration, Inference};
+use crate::builtin::declaration::{Check, Declaration, Inference};
+use crate::builtin::violations::Violations;
 use crate::run::invariants::RUN_COMPLETED;
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::initial::{Candidates, Initial};
 use crate::types::verdict::{CheckVerdict, UnknownKind, Validity};
-use violations::Violations;
 
 /// The spellings of the field that marks a final read.
 const FINAL_FIELDS: &[&str] = &["final", "final?"];
@@ -64,21 +63,14 @@ fn has_final_phase(history: &History) -> bool {
         || read_ns >= updated_ns.map(|ns| ns.saturating_add(RECOVERY_NS))
 }
 
-/// Checks the operations on one independent key, given its initial value.
-type Check = fn(&[Operation<'_>], &Initial, &mut Violations) -> Result<(), CheckError>;
-
 /// The checker of a workload, with its initial state.
-struct WorkloadChecker {
-    model: &'static Declaration,
-    check: Check,
-    initial: Initial,
+pub(crate) struct WorkloadChecker {
+    pub model: &'static Declaration,
+    pub check: Check,
+    pub initial: Initial,
 }
 
 impl WorkloadChecker {
-    fn boxed(model: &'static Declaration, check: Check, initial: Initial) -> Box<dyn Checker> {
-        Box::new(WorkloadChecker { model, check, initial })
-    }
-
     /// Checks one key from the first of nil and `candidates` that gives no violation, or else from
     /// the likeliest candidate.
     fn check_unknown(

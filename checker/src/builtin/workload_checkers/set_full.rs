@@ -33,14 +33,13 @@
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
 
-use super::is_marked_final;
-use super::violations::Violations;
-use super::{FINAL_FIELDS, WorkloadChecker};
+use super::{FINAL_FIELDS, is_marked_final};
 use crate::builtin::declaration::{
     Declaration, Detection, Function, InitialValue, Keys, Property, Time,
 };
 use crate::builtin::inference::preexisting;
-use crate::builtin::models::{elements, wrong_initial, wrong_result};
+use crate::builtin::models::elements;
+use crate::builtin::violations::Violations;
 use crate::types::checker::CheckError;
 use crate::types::initial::Initial;
 use crate::types::verdict::{Anomaly, UnknownKind};
@@ -57,13 +56,7 @@ pub(crate) static SET_FULL: Declaration = Declaration {
     time: Time::Order,
     detection: Detection::ByShape(is_shown_by),
     property: Property::Workload {
-        checker: |initial| {
-            WorkloadChecker::boxed(
-                &SET_FULL,
-                |operations, initial, violations| check(SET, operations, initial, violations),
-                initial,
-            )
-        },
+        check: |operations, initial, violations| check(SET, operations, initial, violations),
         implied_by: None,
     },
     not_checked: &[],
@@ -74,23 +67,12 @@ pub(crate) static RECORD_APPEND: Declaration = Declaration {
     description: "append, read of all records: none is lost; duplicates and nil padding are \
         allowed, as in GFS",
     functions: &[Function::update(&["append"]), Function::query(&["read"])],
-    fields: FINAL_FIELDS,
-    keys: Keys::Independent,
-    initial: InitialValue::Plain,
-    inference: preexisting::LEAST,
-    time: Time::Order,
     detection: Detection::Never,
     property: Property::Workload {
-        checker: |initial| {
-            WorkloadChecker::boxed(
-                &RECORD_APPEND,
-                |operations, initial, violations| check(FILE, operations, initial, violations),
-                initial,
-            )
-        },
+        check: |operations, initial, violations| check(FILE, operations, initial, violations),
         implied_by: None,
     },
-    not_checked: &[],
+    ..SET_FULL
 };
 
 /// The variant of the checker.
@@ -128,9 +110,8 @@ fn end(operation: &Operation<'_>) -> Option<(u64, u64)> {
 /// Returns whether the operations test that a grow-only set converges, as Maelstrom's `broadcast`
 /// and `g-set` do.
 fn is_shown_by(operations: &[Operation<'_>]) -> bool {
-    let reads_elements = |read: &Operation<'_>| match read.completion() {
-        Completion::Ok { value, .. } => !value.is_nil() && elements(value).is_some(),
-        Completion::Fail { .. } | Completion::Info { .. } => false,
+    let reads_elements = |read: &Operation<'_>| {
+        read.result().is_some_and(|value| !value.is_nil() && elements(value).is_some())
     };
     let has = |f: &str| operations.iter().any(|operation| operation.f() == f);
     let has_final_read = || {
@@ -145,17 +126,15 @@ fn is_shown_by(operations: &[Operation<'_>]) -> bool {
 }
 
 fn check(
-    collection: Collection,
+    Collection { model, may_repeat }: Collection,
     operations: &[Operation<'_>],
     initial: &Initial,
     violations: &mut Violations,
 ) -> Result<(), CheckError> {
-    let model = collection.model;
-    let name = model.name;
     let add = model.functions[0].names;
     let initial_value = initial.of(None);
     let initial = elements(&initial_value)
-        .ok_or_else(|| wrong_initial(name, "elements, such as [1 2]", &initial_value))?;
+        .ok_or_else(|| model.wrong_initial("elements, such as [1 2]", &initial_value))?;
     let mut states = Vec::new();
     let mut numbers = FxHashMap::default();
     let element = |value, began, added, known| Element {
@@ -193,7 +172,7 @@ fn check(
             }
             ("read", Completion::Ok { value, .. }) => {
                 let result = elements(value).ok_or_else(|| {
-                    wrong_result(name, operation, "a collection of elements", value)
+                    model.wrong_result(operation, "a collection of elements", value)
                 })?;
                 reads.push((operation, result));
             }
@@ -201,16 +180,15 @@ fn check(
             _ => return Err(model.unknown_function(operation).into()),
         }
     }
-    scan_reads(collection, &reads, &numbers, &mut states, violations);
+    scan_reads(may_repeat, &reads, &numbers, &mut states, violations);
     find_last_reads(&mut reads, &numbers, &mut states);
     let marked = || operations.iter().filter(|operation| is_marked_final(operation));
-    classify(&states, marked().next().map(Operation::invoked_at), violations);
+    let converged_at = marked().next().map(Operation::invoked_at);
+    classify(&states, converged_at, violations);
     // No final read has to contain an element that was acknowledged after they began, so its loss
     // would go unnoticed.
-    let converged_at = marked().next().map(Operation::invoked_at);
     let is_late = |add: &Operation<'_>| {
-        matches!(add.completion(), Completion::Ok { .. })
-            && converged_at.is_some_and(|at| add.completed_at() > Some(at))
+        add.is_ok() && converged_at.is_some_and(|at| add.completed_at() > Some(at))
     };
     let is_unconfirmed = |element: &Element<'_, '_>| {
         let began = |read: Option<&Operation<'_>>| read.map(Operation::invoked_at);
@@ -239,7 +217,7 @@ type Read<'o, 'h> = (&'o Operation<'h>, &'h [Value]);
 
 /// Computes when each element became known. Reports `duplicated` and `unexpected`.
 fn scan_reads(
-    Collection { may_repeat, .. }: Collection,
+    may_repeat: bool,
     reads: &[Read<'_, '_>],
     numbers: &FxHashMap<&Value, usize>,
     states: &mut [Element<'_, '_>],

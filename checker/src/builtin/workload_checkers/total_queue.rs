@@ -9,22 +9,22 @@
 //! must also find it empty. If values are missing but the queue was not drained, or the test may
 //! have been interrupted, the verdict is unknown.
 
-use labrys_history::{Completion, Operation, Value};
+use labrys_history::{Operation, Value};
 use rustc_hash::FxHashMap;
 
-use super::violations::Violations;
-use super::{FINAL_FIELDS, WorkloadChecker, is_marked_final};
+use super::{FINAL_FIELDS, is_marked_final};
 use crate::builtin::declaration::{Declaration, Detection, InitialValue, Keys, Property, Time};
 use crate::builtin::inference::preexisting;
 use crate::builtin::models::disciplines::QUEUE;
-use crate::builtin::models::{ContainerCall, ModelChoiceError, Queue, elements, wrong_initial};
+use crate::builtin::models::{ContainerCall, ModelChoiceError, Queue, elements};
+use crate::builtin::violations::Violations;
 use crate::types::checker::CheckError;
 use crate::types::initial::Initial;
 use crate::types::model::Model;
 use crate::types::verdict::{Anomaly, UnknownKind};
 
 pub(crate) static TOTAL_QUEUE: Declaration = Declaration {
-    name: NAME,
+    name: "total-queue",
     description: "enqueue, dequeue until it is empty: every value is dequeued, in any order; \
         --initial VALUES (default: [])",
     functions: QUEUE.functions,
@@ -34,14 +34,9 @@ pub(crate) static TOTAL_QUEUE: Declaration = Declaration {
     inference: preexisting::LEAST,
     time: Time::Ignored,
     detection: Detection::Never,
-    property: Property::Workload {
-        checker: |initial| WorkloadChecker::boxed(&TOTAL_QUEUE, check, initial),
-        implied_by: None,
-    },
+    property: Property::Workload { check, implied_by: None },
     not_checked: &[],
 };
-
-const NAME: &str = "total-queue";
 
 /// How often a value was enqueued and dequeued.
 #[derive(Default)]
@@ -69,7 +64,7 @@ impl<'o, 'h> Values<'o, 'h> {
     /// operation.
     fn with_initial(initial: &Value) -> Result<Values<'o, 'h>, ModelChoiceError> {
         let initial = elements(initial)
-            .ok_or_else(|| wrong_initial(NAME, "values, such as [1 2]", initial))?;
+            .ok_or_else(|| TOTAL_QUEUE.wrong_initial("values, such as [1 2]", initial))?;
         let mut values = Values::default();
         for value in initial {
             let counts = values.counts_of(value.clone());
@@ -102,34 +97,30 @@ fn check(
     for operation in operations {
         unconfirmed += usize::from(is_marked_final(operation));
         let Some((is_known, call)) = queue.meaning(operation)?.call() else { continue };
-        let (value, is_enqueue) = match call {
-            ContainerCall::Insert(value) => (value, true),
-            ContainerCall::Remove(value) => (value, false),
-            ContainerCall::RemoveAny => {
-                unknown += 1;
-                continue;
+        match call {
+            ContainerCall::Insert(value) => {
+                let counts = values.counts_of(value);
+                counts.last = Some(operation);
+                counts.first_enqueue.get_or_insert(operation.invoked_at());
+                if is_known {
+                    counts.enqueued += 1;
+                    enqueued_until = enqueued_until.max(operation.completed_at());
+                } else {
+                    counts.maybe_enqueued += 1;
+                }
             }
+            ContainerCall::Remove(value) => {
+                let counts = values.counts_of(value);
+                counts.last = Some(operation);
+                counts.dequeued += 1;
+                counts.first_dequeue =
+                    counts.first_dequeue.into_iter().chain(operation.completed_at()).min();
+            }
+            ContainerCall::RemoveAny => unknown += 1,
             ContainerCall::Empty => {
                 empty_at = Some(operation.invoked_at());
                 unconfirmed -= usize::from(is_marked_final(operation));
-                continue;
             }
-        };
-        let counts = values.counts_of(value);
-        counts.last = Some(operation);
-        if is_enqueue {
-            counts.first_enqueue.get_or_insert(operation.invoked_at());
-            if let Completion::Ok { .. } = operation.completion() {
-                enqueued_until = enqueued_until.max(operation.completed_at());
-            }
-        } else {
-            counts.first_dequeue =
-                counts.first_dequeue.into_iter().chain(operation.completed_at()).min();
-        }
-        match (is_enqueue, is_known) {
-            (true, true) => counts.enqueued += 1,
-            (true, false) => counts.maybe_enqueued += 1,
-            (false, _) => counts.dequeued += 1,
         }
     }
     let values = values.counts;

@@ -7,14 +7,13 @@
 //!   one was inserted.
 //! - `insert` → `fail`, `info`: ignored.
 
-use labrys_history::{Completion, Operation, Value};
+use labrys_history::{Operation, Value};
 use rustc_hash::FxHashMap;
 
-use super::WorkloadChecker;
-use super::violations::Violations;
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property, Time,
 };
+use crate::builtin::violations::Violations;
 use crate::types::checker::CheckError;
 use crate::types::initial::Initial;
 use crate::types::verdict::Anomaly;
@@ -29,10 +28,7 @@ pub(crate) static WRITE_SKEW: Declaration = Declaration {
     inference: Inference::Refused,
     time: Time::Ignored,
     detection: Detection::ByShape(is_shown_by),
-    property: Property::Workload {
-        checker: |initial| WorkloadChecker::boxed(&WRITE_SKEW, check, initial),
-        implied_by: None,
-    },
+    property: Property::Workload { check, implied_by: None },
     not_checked: &[],
 };
 
@@ -58,7 +54,7 @@ fn check(
         if operation.f() != "insert" {
             return Err(WRITE_SKEW.unknown_function(operation).into());
         }
-        if !matches!(operation.completion(), Completion::Ok { .. }) {
+        if !operation.is_ok() {
             continue;
         }
         violations.observe(1);

@@ -281,9 +281,17 @@ impl Placement<'_> {
     }
 }
 
-/// Sorts the steps stably by rank and kind, and returns their operations up to the end of time.
-/// O(n).
-pub(super) fn to_order(container: &Container, steps: &[(u32, Placement<'_>)]) -> Vec<u32> {
+/// Places each `Empty` at the first rank of its span outside all cores, sorts the steps stably by
+/// rank and kind, and returns their operations up to the end of time. Returns `None` if an `Empty`
+/// cannot be placed. O(n α(n)).
+pub(super) fn to_order(
+    container: &Container,
+    mut steps: Vec<(u32, Placement<'_>)>,
+) -> Option<Vec<u32>> {
+    let mut gaps = container.gaps(|_| true);
+    for empty in &container.empties {
+        steps.push((gaps.first_in(empty.span)?, Placement::Empty(empty.operation)));
+    }
     let order = sorted_by_rank(steps.len(), 3 * container.end + 2, |number| {
         let (rank, step) = steps[number];
         3 * rank + step.turn()
@@ -303,7 +311,7 @@ pub(super) fn to_order(container: &Container, steps: &[(u32, Placement<'_>)]) ->
             Placement::Insertion(element) => operations.push(element.insert),
         }
     }
-    operations
+    Some(operations)
 }
 
 /// The ranks outside a set of open intervals, none of which begins where another ends. All calls on

@@ -17,7 +17,7 @@ use labrys_search::budget::Meter;
 
 use super::{Answer, Partition, Wanted};
 use crate::linearizable::impasse::{Impasse, Order, Witness, guarded};
-use crate::types::interval::Interval;
+use crate::types::interval::{Completed, Interval};
 use crate::types::verdict::{CutShort, ExplanationPart};
 
 /// What to prefer if a shorter prefix than that of a witness has a violation without one.
@@ -72,18 +72,16 @@ struct Prefixes<'p, 'c> {
 
 impl<'p, 'c> Prefixes<'p, 'c> {
     fn of<C>(intervals: &[Interval<C>], partition: &'p Partition<'c>) -> Prefixes<'p, 'c> {
-        let mut completions: Vec<(u64, u64, u32)> = (0..)
+        let mut completions: Vec<(Completed, u32)> = (0..)
             .zip(intervals)
-            .filter_map(|(position, interval)| {
-                interval.completed.map(|completed| (completed.at, completed.index, position))
-            })
+            .filter_map(|(position, interval)| Some((interval.completed?, position)))
             .collect();
         completions.sort_unstable();
         let mut rank = vec![u32::MAX; intervals.len()];
-        for (number, &(_, _, position)) in (0..).zip(&completions) {
+        for (number, &(_, position)) in (0..).zip(&completions) {
             rank[position as usize] = number;
         }
-        let by_completion = completions.into_iter().map(|(_, _, position)| position).collect();
+        let by_completion = completions.into_iter().map(|(_, position)| position).collect();
         Prefixes { partition, by_completion, rank }
     }
 

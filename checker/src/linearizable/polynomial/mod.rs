@@ -6,7 +6,7 @@
 //! algorithm. An algorithm returns `None` if the history does not meet its preconditions; the
 //! general search then decides.
 //!
-//! To add an algorithm, write a module and register it in [`Partition::of`] or [`by_rank`].
+//! To add an algorithm, write a module and register it in [`Partition::of`].
 //! [`explain`] finds the shortest non-linearizable prefix for every algorithm.
 
 mod conflicts;
@@ -127,9 +127,7 @@ impl<'c> Partition<'c> {
     /// Returns `None` if the history does not meet the algorithm's preconditions.
     fn of(class: &'c Class, intervals: &[RoleInterval<'c>]) -> Option<Partition<'c>> {
         let roles = intervals.iter().map(|interval| interval.call);
-        let times = intervals.iter().map(|interval| {
-            (interval.invoked_at, interval.completed.map(|completed| completed.at))
-        });
+        let values = || Values::new(intervals);
         let by_rank: Box<dyn RankAlgorithm + 'c> = match class {
             Class::Register { initial }
                 if roles.clone().any(|role| matches!(role, Some(Role::Append(_)))) =>
@@ -137,9 +135,36 @@ impl<'c> Partition<'c> {
                 Box::new(Growing::new(initial, roles)?)
             }
             Class::Register { initial } => Box::new(Register::new(initial, roles)?),
-            _ => by_rank(class, intervals)?,
+            Class::Queue => Box::new(Containers {
+                values: values()?,
+                order: queue::order,
+                deadlines: queue::deadlines,
+                conflict: conflicts::of_queue,
+            }),
+            Class::Stack => Box::new(Containers {
+                values: values()?,
+                order: stack::order,
+                deadlines: |_| None,
+                conflict: conflicts::of_stack,
+            }),
+            Class::Bag => Box::new(Containers {
+                values: values()?,
+                order: priority_queue::order_of_bag,
+                deadlines: |container| Some(vec![container.end; container.elements.len()]),
+                conflict: |_| None,
+            }),
+            Class::PriorityQueue => Box::new(Containers {
+                values: values()?.ascending(),
+                order: priority_queue::order,
+                deadlines: |_| None,
+                conflict: conflicts::of_priority_queue,
+            }),
+            Class::Set => Box::new(set::Set::new(intervals)?),
+            Class::Counter => Box::new(counter::Counter::new(intervals)?),
+            Class::Log => Box::new(log::Log::new(intervals)?),
+            Class::Lock { .. } => return None,
         };
-        Some(Partition { ranked: Ranked::new(times), by_rank })
+        Some(Partition { ranked: Ranked::new(intervals), by_rank })
     }
 
     fn decide(&self) -> Option<Answer> {
@@ -183,43 +208,5 @@ fn algorithm(class: &Class) -> Option<&'static str> {
         Class::Counter => "counter",
         Class::Log => "log",
         Class::Lock { .. } => return None,
-    })
-}
-
-/// Prepares the algorithm for a class other than registers.
-fn by_rank<'c>(
-    class: &Class,
-    operations: &[RoleInterval<'c>],
-) -> Option<Box<dyn RankAlgorithm + 'c>> {
-    let values = || Values::new(operations);
-    Some(match class {
-        Class::Queue => Box::new(Containers {
-            values: values()?,
-            order: queue::order,
-            deadlines: queue::deadlines,
-            conflict: conflicts::of_queue,
-        }),
-        Class::Stack => Box::new(Containers {
-            values: values()?,
-            order: stack::order,
-            deadlines: |_| None,
-            conflict: conflicts::of_stack,
-        }),
-        Class::Bag => Box::new(Containers {
-            values: values()?,
-            order: priority_queue::order_of_bag,
-            deadlines: |container| Some(vec![container.end; container.elements.len()]),
-            conflict: |_| None,
-        }),
-        Class::PriorityQueue => Box::new(Containers {
-            values: values()?.ascending(),
-            order: priority_queue::order,
-            deadlines: |_| None,
-            conflict: conflicts::of_priority_queue,
-        }),
-        Class::Set => Box::new(set::Set::new(operations)?),
-        Class::Counter => Box::new(counter::Counter::new(operations)?),
-        Class::Log => Box::new(log::Log::new(operations)?),
-        Class::Register { .. } | Class::Lock { .. } => return None,
     })
 }

@@ -94,7 +94,7 @@ impl<'g> Guesses<'g, '_> {
 
     fn key(&self, position: u32, by_completion: bool) -> (u64, u64) {
         let interval = &self.intervals[position as usize];
-        let completed = interval.completed.map_or(u64::MAX, |completed| completed.at);
+        let completed = interval.completed_at().unwrap_or(u64::MAX);
         (
             interval.completed.is_none().into(),
             if by_completion { completed } else { interval.invoked_at },
@@ -188,9 +188,6 @@ impl<'g> Guesses<'g, '_> {
 
     fn overlap(&self, one: u32, other: u32) -> bool {
         let [one, other] = [one, other].map(|position| &self.intervals[position as usize]);
-        let ends_before = |a: &RoleInterval<'_>, b: &RoleInterval<'_>| {
-            a.completed.is_some_and(|completed| completed.at < b.invoked_at)
-        };
-        !ends_before(one, other) && !ends_before(other, one)
+        !one.precedes(other) && !other.precedes(one)
     }
 }

@@ -103,9 +103,5 @@ fn placed(container: &Container, removals: &[u32]) -> Option<Vec<u32>> {
             steps.push((removed_at, Placement::Removal(element)));
         }
     }
-    let mut gaps = container.gaps(|_| true);
-    for empty in &container.empties {
-        steps.push((gaps.first_in(empty.span)?, Placement::Empty(empty.operation)));
-    }
-    Some(to_order(container, &steps))
+    to_order(container, steps)
 }

@@ -10,6 +10,8 @@
 //! b's. Conversely, every order that respects real time comes from a placement: put each operation
 //! at the latest invocation among it and its predecessors.
 
+use super::RoleInterval;
+
 /// A closed interval of ranks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Span {
@@ -37,18 +39,19 @@ pub(super) struct Ranked {
 }
 
 impl Ranked {
-    /// Ranks the events of `operations`, given as invocation and completion times. O(n log n).
-    pub fn new(operations: impl ExactSizeIterator<Item = (u64, Option<u64>)> + Clone) -> Ranked {
+    /// Ranks the invocations and completions of `operations`. O(n log n).
+    pub fn new(operations: &[RoleInterval<'_>]) -> Ranked {
         let length = operations.len();
         let mut events: Vec<(u64, bool, u32)> = Vec::with_capacity(2 * length);
-        events.extend(
-            (0..)
-                .zip(operations.clone())
-                .map(|(position, (invoked_at, _))| (invoked_at, false, position)),
-        );
+        for (position, operation) in (0..).zip(operations) {
+            events.push((operation.invoked_at, false, position));
+        }
         let is_sorted = events.is_sorted();
-        let completion = |(position, (_, completed_at))| Some((completed_at?, true, position));
-        events.extend((0..).zip(operations).filter_map(completion));
+        for (position, operation) in (0..).zip(operations) {
+            if let Some(at) = operation.completed_at() {
+                events.push((at, true, position));
+            }
+        }
         // The stable sort benefits from the invocations usually being sorted already.
         events.sort();
         let end = u32::try_from(events.len()).expect("fewer than 2^32 events");

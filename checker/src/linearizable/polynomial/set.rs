@@ -132,7 +132,10 @@ impl Set {
         let mut by_reader = by_reader.into_iter().peekable();
         // The greatest rank of a reader so far.
         let mut floor = 0;
-        for (position, group) in groups(&readers) {
+        // The index of the first reader of `group`.
+        let mut position = 0;
+        // The sets form a chain, so those of equal size are equal.
+        for group in readers.chunk_by(|(_, one), (_, other)| one.len() == other.len()) {
             let mut ready = floor;
             while let Some(value) =
                 by_reader.next_if(|&value| first_seen[value as usize] <= position)
@@ -142,6 +145,7 @@ impl Set {
             for (reader, _) in group {
                 floor = floor.max(schedule.place_completed(*reader, ready)?);
             }
+            position += group.len() as u32;
         }
         for value in by_reader.map(|value| &self.values[value as usize]) {
             match value.remove.filter(|&remove| ranked.span(remove).is_some()) {
@@ -157,19 +161,6 @@ impl RankAlgorithm for Set {
     fn decide(&self, ranked: &Ranked, _: Wanted) -> Option<Answer> {
         Some(self.order(ranked).map_or(Answer::NonLinearizable(None), Answer::Linearizable))
     }
-}
-
-/// Groups the readers of equal sets, and returns each group with the index of its first reader. The
-/// sets must form a chain.
-fn groups<'r>(
-    readers: &'r [&'r (u32, Vec<u32>)],
-) -> impl Iterator<Item = (u32, &'r [&'r (u32, Vec<u32>)])> {
-    let mut position = 0;
-    readers.chunk_by(|(_, one), (_, other)| one.len() == other.len()).map(move |group| {
-        let first = position;
-        position += group.len() as u32;
-        (first, group)
-    })
 }
 
 /// A placement under construction.

@@ -70,12 +70,8 @@ pub(super) fn order(container: &Container) -> Option<Vec<u32>> {
     let mut steps = stays(container)?;
     let visits = container.elements.iter().filter(|element| element.core().is_none());
     steps.extend(visits.map(|element| (element.leaves.from, Placement::Visit(element))));
-    let mut gaps = container.gaps(|_| true);
-    for empty in &container.empties {
-        steps.push((gaps.first_in(empty.span)?, Placement::Empty(empty.operation)));
-    }
     // Stays that begin or end at the same rank keep their order.
-    Some(to_order(container, &steps))
+    to_order(container, steps)
 }
 
 /// Returns the ranks inside the first part in which no value can lie at the bottom, and its values.

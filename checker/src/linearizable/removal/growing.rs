@@ -22,7 +22,7 @@
 
 use labrys_history::Value;
 
-use super::{Observers, Removal, Writes, written};
+use super::{Observers, Removal, Writes, observed, written};
 use crate::linearizable::polynomial::Kind;
 use crate::types::class::Role;
 use crate::types::interval::Interval;
@@ -79,23 +79,16 @@ pub(super) fn of_growing_register<C>(
 
 /// Returns the cost, in steps, of searching the value that `observation` saw for one change.
 fn cost(observation: &Role<'_>) -> usize {
-    let (Role::Read(observed) | Role::CompareAndSet { expected: observed, .. }) = observation
-    else {
-        return 1;
-    };
-    match observed {
-        Value::String(text) => 1 + text.len() / 128,
-        Value::Vector(elements) | Value::List(elements) => 1 + elements.len() / 8,
+    match observed(observation) {
+        Some(Value::String(text)) => 1 + text.len() / 128,
+        Some(Value::Vector(elements) | Value::List(elements)) => 1 + elements.len() / 8,
         _ => 1,
     }
 }
 
 /// Returns whether `change` may have contributed to the value that `observation` saw.
 fn may_show(observation: &Role<'_>, change: &Role<'_>) -> bool {
-    let (Role::Read(observed) | Role::CompareAndSet { expected: observed, .. }) = observation
-    else {
-        return true;
-    };
+    let Some(observed) = observed(observation) else { return true };
     match (observed, change) {
         (Value::String(observed), Role::Append(Value::String(text))) => observed.contains(&**text),
         (Value::Vector(observed) | Value::List(observed), Role::Append(element)) => {
@@ -108,7 +101,7 @@ fn may_show(observation: &Role<'_>, change: &Role<'_>) -> bool {
                 Value::Vector(observed) | Value::List(observed),
                 Some(Value::Vector(first) | Value::List(first)),
             ) => observed.starts_with(first),
-            (observed, Some(first)) => first.is_nil() || *observed == first,
+            (observed, Some(first)) => first.is_nil() || observed == first,
             (_, None) => true,
         },
     }

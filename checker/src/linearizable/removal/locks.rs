@@ -74,8 +74,8 @@ pub(super) fn of_lock<C>(
     for (position, role) in (0..).zip(roles) {
         if matches!(role, Role::Acquire(..)) {
             let released = release_of[position as usize]
-                .and_then(|release| intervals[release as usize].completed);
-            let until = released.map_or(u64::MAX, |completed| completed.at);
+                .and_then(|release| intervals[release as usize].completed_at());
+            let until = released.unwrap_or(u64::MAX);
             let between = denied.between(intervals[position as usize].invoked_at, until);
             bonds.extend(between.map(|observer| (position, observer)));
             if bonds.len() > limit {

@@ -199,11 +199,8 @@ fn sources<C>(intervals: &[Interval<C>], roles: &[Role<'_>]) -> Vec<(u32, u32)> 
         of_value.sort_unstable();
     }
     let source = |(position, role): (u32, &Role<'_>)| {
-        let (Role::Read(value) | Role::CompareAndSet { expected: value, .. }) = *role else {
-            return None;
-        };
-        let completed =
-            intervals[position as usize].completed.map_or(u64::MAX, |completed| completed.at);
+        let value = observed(role)?;
+        let completed = intervals[position as usize].completed_at().unwrap_or(u64::MAX);
         let last = |is_completed: bool| {
             let of_value = writes.get(&(value, is_completed))?;
             of_value[..of_value.partition_point(|&(invoked_at, _)| invoked_at <= completed)].last()
@@ -216,6 +213,14 @@ fn sources<C>(intervals: &[Interval<C>], roles: &[Role<'_>]) -> Vec<(u32, u32)> 
 
 fn is_append(role: &Role<'_>) -> bool {
     matches!(role, Role::Append(_))
+}
+
+/// Returns the value that a call found in the register, if any.
+fn observed<'c>(role: &Role<'c>) -> Option<&'c Value> {
+    match *role {
+        Role::Read(value) | Role::CompareAndSet { expected: value, .. } => Some(value),
+        _ => None,
+    }
 }
 
 /// Returns the value that a call writes, if any.

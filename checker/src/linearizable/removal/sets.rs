@@ -112,7 +112,7 @@ impl OnValue {
             self.adds.iter().map(|add| (interval(add).invoked_at, *add)).collect();
         adds.sort_unstable();
         for (observer, _) in &self.observers {
-            let completed = interval(observer).completed.map_or(u64::MAX, |completed| completed.at);
+            let completed = interval(observer).completed_at().unwrap_or(u64::MAX);
             let before = adds.partition_point(|&(invoked_at, _)| invoked_at <= completed);
             let source = adds.get(before.saturating_sub(1));
             bonds.extend(source.map(|&(_, add)| (add, *observer)));

@@ -24,7 +24,7 @@ mod scramble;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use labrys_history::{EventKind, History};
+use labrys_history::History;
 use labrys_sort::SharedSort as _;
 use rustc_hash::FxHashSet;
 
@@ -81,24 +81,21 @@ pub fn of(history: &History) -> Option<Coverage> {
         }
     }
     gaps.extend(faults::gaps(&run));
-    let unknown =
-        run.operations.iter().filter(|operation| operation.completion().kind() == EventKind::Info);
+    let unknown = run.operations.iter().filter(|operation| operation.is_unknown());
     let mut coverage = Coverage {
         functions,
         faults: faults::tallies(&run),
         recovery_ms: if works_again { outages::recovery_ms(&run) } else { None },
         leader_changes: leader_changes(&run, history),
         unknown_outcomes: unknown.count() as u64,
-        retried_writes: run.observations.iter().find_map(|seen| {
-            let Observation::RetriedWrites(count) = seen else { return None };
-            Some(*count)
-        }),
         excused_errors: super::invariants::excused_errors(history),
-        late_passes: Vec::new(),
-        not_simulated: Vec::new(),
         gaps,
+        ..Coverage::default()
     };
     for seen in &run.observations {
+        if let Observation::RetriedWrites(count) = seen {
+            coverage.retried_writes.get_or_insert(*count);
+        }
         if let Observation::NotSimulated(features) = seen {
             coverage.not_simulated.clone_from(features);
         }

@@ -6,8 +6,7 @@ use labrys_history::{MicroOp, Operation, Value, is_lost_result, shows_final_stat
 use labrys_sort::InsertAll as _;
 use rustc_hash::FxHashMap;
 
-use super::run::{Run, attempts, count, is_answered, is_ok, keys_of, kind_of, node_of};
-use crate::run::statistics::error_of;
+use super::run::{Run, attempts, count, is_answered, keys_of, kind_of, node_of};
 use crate::types::account::{FunctionCoverage, Gap};
 use crate::types::observer::Observation;
 
@@ -46,7 +45,7 @@ pub(super) fn gaps(run: &Run<'_>, functions: &BTreeMap<String, FunctionCoverage>
         gaps.push(Gap::NoOperations);
     }
     let lost = attempts(
-        run.operations.iter().filter(|operation| error_of(operation).is_some_and(is_lost_result)),
+        run.operations.iter().filter(|operation| operation.error().is_some_and(is_lost_result)),
     );
     if lost.count > 0 {
         gaps.push(Gap::LostResults { attempts: lost });
@@ -94,7 +93,7 @@ fn function_gap(
     // A built-in workload moves to fresh keys, so its conditions can be met. A program may have
     // used up what it could change.
     let works =
-        last.iter().any(|operation| is_ok(operation) || (run.is_custom && is_answered(operation)));
+        last.iter().any(|operation| operation.is_ok() || (run.is_custom && is_answered(operation)));
     (!works).then(|| Gap::StoppedWorking { function, attempts: attempts(last) })
 }
 
@@ -105,7 +104,7 @@ fn mixed_transactions(run: &Run<'_>) -> Option<Gap> {
         steps().any(|step| step.f == "r") && steps().any(|step| step.f != "r")
     };
     let mixed: Vec<&Operation<'_>> = run.operations.iter().filter(is_mixed).collect();
-    (mixed.len() as u64 >= FAILURES_ON_A_NODE && !mixed.iter().any(|operation| is_ok(operation)))
+    (mixed.len() as u64 >= FAILURES_ON_A_NODE && !mixed.iter().any(|operation| operation.is_ok()))
         .then(|| Gap::NeverSucceeded {
             function: "txn that reads and writes".to_owned(),
             attempts: attempts(mixed),
@@ -124,7 +123,7 @@ pub(super) fn final_reads(run: &Run<'_>) -> Option<Gap> {
         return abandoned.or(reads.is_empty().then_some(Gap::NoFinalReads));
     }
     let has_read = |operation: &&Operation<'_>| {
-        shows_final_state(operation.completion().kind(), error_of(operation))
+        shows_final_state(operation.completion().kind(), operation.error())
     };
     let used: BTreeSet<&Value> = earlier.iter().flat_map(keys_of).collect();
     let read: BTreeSet<&Value> = reads.iter().filter(has_read).flat_map(keys_of).collect();

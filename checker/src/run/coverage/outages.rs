@@ -10,9 +10,9 @@
 
 use std::collections::BTreeMap;
 
-use labrys_history::{EventKind, Operation};
+use labrys_history::Operation;
 
-use super::run::{Run, attempts, is_answered, is_ok, kind_of};
+use super::run::{Run, attempts, is_answered, kind_of};
 use crate::types::account::Gap;
 
 const MILLISECOND_NS: u64 = 1_000_000;
@@ -73,7 +73,7 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
     // A function that has not come back is a gap of its own.
     by_function.retain(|_, operations| {
         operations.iter().any(|operation| {
-            is_ok(operation)
+            operation.is_ok()
                 && operation.invoke_time_ns() >= run.recovery.map_or(0, |recovery| recovery.time_ns)
         })
     });
@@ -125,7 +125,8 @@ fn too_long(
 /// Returns the milliseconds from the end of the last fault to the next success.
 pub(super) fn recovery_ms(run: &Run<'_>) -> Option<u64> {
     let (_, last_ns) = run.fault_span_ns()?;
-    let successes_ns = run.operations.iter().filter(|operation| is_ok(operation)).map(completed_ns);
+    let successes_ns =
+        run.operations.iter().filter(|operation| operation.is_ok()).map(completed_ns);
     successes_ns
         .filter_map(|time_ns| time_ns.checked_sub(last_ns))
         .min()
@@ -207,7 +208,7 @@ fn outages<'a, 'h>(
 /// timeout.
 fn weight(operation: &Operation<'_>) -> u64 {
     let is_slow = completed_ns(operation).saturating_sub(operation.invoke_time_ns()) >= SECOND_NS;
-    if is_slow || operation.completion().kind() == EventKind::Info { 10 } else { 1 }
+    if is_slow || operation.is_unknown() { 10 } else { 1 }
 }
 
 /// Adds the wait for recovery, in which no client runs, to an outage that was under way when the

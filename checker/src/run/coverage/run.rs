@@ -1,8 +1,7 @@
 //! [`Run`]: a history, divided into the phases of the run that recorded it.
 
-use labrys_history::{Completion, History, Operation, Value, operation_kind};
+use labrys_history::{History, Operation, Value, operation_kind};
 
-use crate::run::statistics::error_of;
 use crate::support::spans::merged;
 use crate::types::account::{Attempts, Tally};
 use crate::types::observer::{AppliedFault, Observation, Planned, applied_faults, observations};
@@ -118,17 +117,13 @@ pub(super) fn node_of<'h>(operation: &Operation<'h>) -> Option<&'h str> {
     operation.completion_field("node")?.as_text()
 }
 
-pub(super) fn is_ok(operation: &Operation<'_>) -> bool {
-    matches!(operation.completion(), Completion::Ok { .. })
-}
-
 pub(super) fn is_answered(operation: &Operation<'_>) -> bool {
-    labrys_history::is_answer(operation.completion().kind(), error_of(operation))
+    labrys_history::is_answer(operation.completion().kind(), operation.error())
 }
 
 pub(super) fn count(tally: &mut Tally, operation: &Operation<'_>) {
     tally.attempts += 1;
-    if is_ok(operation) {
+    if operation.is_ok() {
         tally.succeeded += 1;
         if let Some(node) = node_of(operation).filter(|node| !tally.nodes.contains(*node)) {
             tally.nodes.insert(node.to_owned());
@@ -140,7 +135,7 @@ pub(super) fn count(tally: &mut Tally, operation: &Operation<'_>) {
 pub(super) fn attempts<'a, 'h: 'a>(
     operations: impl IntoIterator<Item = &'a Operation<'h>>,
 ) -> Attempts {
-    let mut errors: Vec<Option<&Value>> = operations.into_iter().map(error_of).collect();
+    let mut errors: Vec<Option<&Value>> = operations.into_iter().map(Operation::error).collect();
     let count = errors.len() as u64;
     errors.retain(|error| error.is_some_and(|error| !error.is_nil()));
     errors.sort_unstable();

@@ -16,7 +16,7 @@
 
 use std::time::Duration;
 
-use labrys_history::{Completion, EventKind, History, Operation, is_answer};
+use labrys_history::{Completion, EventKind, History, is_answer};
 
 use crate::support::spans::{merged, span};
 use crate::types::checker::{CheckError, Checker, Context};
@@ -219,9 +219,7 @@ fn outages(history: &History) -> (Vec<Span>, Duration) {
     let mut successes: Vec<u64> = Vec::new();
     for operation in history.operations() {
         let invoked_ns = operation.invoke_time_ns();
-        if recovery_wait_start_ns
-            .is_some_and(|recovery_wait_start_ns| invoked_ns >= recovery_wait_start_ns)
-        {
+        if recovery_wait_start_ns.is_some_and(|start_ns| invoked_ns >= start_ns) {
             continue;
         }
         waits.push(span(&operation));
@@ -232,9 +230,7 @@ fn outages(history: &History) -> (Vec<Span>, Duration) {
     successes.sort_unstable();
     let last_invoked_ns = waits.iter().map(|(invoked_ns, _)| *invoked_ns).max().unwrap_or(0);
     let waits = merged(waits);
-    let (Some((begin_ns, _)), Some((_, latest_ns))) =
-        (waits.first().copied(), waits.last().copied())
-    else {
+    let (Some(&(begin_ns, _)), Some(&(_, latest_ns))) = (waits.first(), waits.last()) else {
         return (Vec::new(), Duration::ZERO);
     };
     let end_ns = latest_ns.min(last_ns).max(last_invoked_ns);
@@ -267,10 +263,9 @@ fn recoveries(history: &History, mut outages: Vec<Span>) -> Vec<Span> {
     if let (Some(last), Some((recovery, _))) =
         (outages.last().copied(), observer::recovery(history))
     {
-        let is_over = history.operations().iter().any(|operation| {
-            let Completion::Ok { time_ns, .. } = operation.completion() else { return false };
-            time_ns == last.to_ns
-        });
+        let is_over = history
+            .each_operation()
+            .any(|operation| operation.is_ok() && span(&operation).1 == last.to_ns);
         // Without a final success, the outage continued while the harness waited.
         if !is_over {
             outages.pop();
@@ -290,31 +285,20 @@ fn recoveries(history: &History, mut outages: Vec<Span>) -> Vec<Span> {
     active.iter().zip(next_ns).filter_map(recovery).collect()
 }
 
+/// Returns the share of successes among the operations that count towards availability: those
+/// invoked before the wait for recovery, except those that the system has rejected because of a
+/// condition.
 fn success_percent(history: &History, conditional: &[&str]) -> f64 {
-    let attempts = attempts(history, conditional);
-    let succeeded = attempts.iter().filter(|operation| is_success(operation)).count();
-    if attempts.is_empty() { 100.0 } else { 100.0 * succeeded as f64 / attempts.len() as f64 }
-}
-
-fn is_success(operation: &Operation<'_>) -> bool {
-    operation.completion().kind() == EventKind::Ok
-}
-
-/// Returns the operations that count towards availability: those invoked before the wait for
-/// recovery, except those that the system has rejected because of a condition.
-fn attempts<'h>(history: &'h History, conditional: &[&str]) -> Vec<Operation<'h>> {
     let recovery_wait_start_ns = recovery_wait_start_ns(history).unwrap_or(u64::MAX);
-    let mut operations = history.operations();
-    operations.retain(|operation| {
-        let is_failed_condition = match operation.completion() {
-            Completion::Fail { error, .. } => {
-                conditional.contains(&operation.f()) || is_answer(EventKind::Fail, error)
-            }
-            Completion::Ok { .. } | Completion::Info { .. } => false,
-        };
+    let mut attempts = history.operations();
+    attempts.retain(|operation| {
+        let is_failed_condition = operation.has_failed()
+            && (conditional.contains(&operation.f())
+                || is_answer(EventKind::Fail, operation.error()));
         operation.invoke_time_ns() < recovery_wait_start_ns && !is_failed_condition
     });
-    operations
+    let succeeded = attempts.iter().filter(|operation| operation.is_ok()).count();
+    if attempts.is_empty() { 100.0 } else { 100.0 * succeeded as f64 / attempts.len() as f64 }
 }
 
 /// Returns the time at which the harness started to wait for recovery.

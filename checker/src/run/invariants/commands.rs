@@ -132,21 +132,18 @@ impl Outcomes {
 }
 
 fn excuse(command: &str, failure: CommandFailure) -> ExcusedError {
-    // Assertions may differ only in their numbers, and a wrong balance must not be counted among
-    // the wrong statuses.
-    let test = match &failure {
-        CommandFailure::Test { name, error, .. } if error.to_lowercase().contains("assert") => {
-            name.clone()
-        }
-        CommandFailure::Test { .. }
-        | CommandFailure::Exit { .. }
-        | CommandFailure::History { .. }
-        | CommandFailure::Deadlock { .. } => String::new(),
-    };
+    let mut test = String::new();
     let (source, message) = match failure {
         CommandFailure::Exit { log, .. } => (command.to_owned(), last_words(&log)),
         CommandFailure::Deadlock { places } => (command.to_owned(), places.join(", ")),
-        CommandFailure::Test { name, message, .. } => (name, message),
+        CommandFailure::Test { name, error, message } => {
+            // Assertions may differ only in their numbers, and a wrong balance must not be counted
+            // among the wrong statuses.
+            if error.to_lowercase().contains("assert") {
+                test.clone_from(&name);
+            }
+            (name, message)
+        }
         CommandFailure::History { message, .. } => (command.to_owned(), message),
     };
     ExcusedError { kind: slug(&message) + &test, source, message, count: 1 }
@@ -174,17 +171,15 @@ fn commands_decided(history: &History, checker: &str) -> Result<CheckVerdict, Ch
 
 /// Returns the anomaly and the name of a failure.
 fn identify(command: &str, failure: &CommandFailure, follows_fault: bool) -> (Anomaly, String) {
+    let of_command =
+        if follows_fault { Anomaly::FailedCommand } else { Anomaly::FailsWithoutFaults };
     match failure {
         // The words help a shrinker to stay with one violation. No waiver rests on them.
-        CommandFailure::Exit { log, .. } => (
-            if follows_fault { Anomaly::FailedCommand } else { Anomaly::FailsWithoutFaults },
-            format!("{}-{}", slug(command), slug(&last_words(log))),
-        ),
+        CommandFailure::Exit { log, .. } => {
+            (of_command, format!("{}-{}", slug(command), slug(&last_words(log))))
+        }
         // Like an exit code, it cannot be waived: it hides all later tests.
-        CommandFailure::Deadlock { .. } => (
-            if follows_fault { Anomaly::FailedCommand } else { Anomaly::FailsWithoutFaults },
-            format!("{}-deadlock", slug(command)),
-        ),
+        CommandFailure::Deadlock { .. } => (of_command, format!("{}-deadlock", slug(command))),
         CommandFailure::Test { name, error, .. } => (
             if follows_fault { Anomaly::FailedTest } else { Anomaly::TestFailsWithoutFaults },
             format!("{name}/{error}"),

@@ -169,18 +169,15 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
         else {
             continue;
         };
+        let may_be_explained = is_restarted && !status.is_trap();
         let is_explained_by = |periods: &[(u64, u64)]| {
-            is_restarted && overlaps((event.time_ns, event.time_ns), periods) && !status.is_trap()
+            may_be_explained && overlaps((event.time_ns, event.time_ns), periods)
         };
         // A process that has lived through a fault may notice a broken connection only when it next
         // uses it.
         let began_ns = last_exits_ns.insert(node.clone(), event.time_ns).unwrap_or(0);
-        let survived: Vec<_> = aftermaths
-            .iter()
-            .find(|(from_ns, _)| *from_ns >= began_ns)
-            .map(|(from_ns, _)| (*from_ns, u64::MAX))
-            .into_iter()
-            .collect();
+        let has_survived =
+            aftermaths.iter().any(|(from_ns, _)| (began_ns..=event.time_ns).contains(from_ns));
         if is_explained_by(&aftermaths) {
             *restarts.entry(node).or_default() += 1;
         } else if is_explained_by(&doubtful) {
@@ -189,7 +186,7 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
             ));
         } else if event.time_ns >= lost_ns || is_restarted && event.time_ns >= absent_ns {
             doubt.get_or_insert(format!("{node} exited ({status}) after a machine was lost"));
-        } else if is_explained_by(&survived) {
+        } else if may_be_explained && has_survived {
             doubt.get_or_insert(format!(
                 "{node} exited ({status}) long after a fault, and was restarted. If it needs so \
                  long to notice one, raise --failover-time"
@@ -259,31 +256,37 @@ fn node_invariants(history: &History, name: &str) -> Result<CheckVerdict, CheckE
 }
 
 fn recovery(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
-    let mut seen = Vec::new();
-    let mut liveness = Vec::new();
+    let mut events = 0_u64;
+    let mut recovery_ms = None;
+    let mut failure = None;
+    let mut liveness = None;
     for (event, observation) in well_formed(history)? {
         if let Observation::Recovery { recovered, what, after_ms } = observation {
-            seen.push((event.index, (recovered, what, after_ms)));
+            events += 1;
+            recovery_ms = after_ms;
+            if !recovered {
+                failure.get_or_insert(what);
+            }
         } else if let Observation::Liveness { passed, what } = observation {
-            liveness.push((event.index, (passed, what)));
+            liveness.get_or_insert((passed, what, event.index));
         }
     }
-    let mut statistics = vec![("events", seen.len().into())];
-    if let Some((_, (_, _, Some(after_ms)))) = seen.last() {
-        statistics.push(("recovery_ms", (*after_ms).into()));
+    let mut statistics = vec![("events", events.into())];
+    if let Some(ms) = recovery_ms {
+        statistics.push(("recovery_ms", ms.into()));
     }
-    let failed = seen.into_iter().find(|(_, (recovered, ..))| !recovered);
-    let (validity, reason) = match (failed, liveness.into_iter().next()) {
-        (Some((_, (_, what, _))), _) => (Validity::Unknown(UnknownKind::NotRecovered), what),
-        (None, Some((_, (false, what)))) if first_host_lost(history, false).is_some() => (
+    let (validity, reason) = match (failure, liveness) {
+        (Some(what), _) => (Validity::Unknown(UnknownKind::NotRecovered), what),
+        (None, None) => (Validity::Valid, String::new()),
+        (None, Some((true, what, _))) => (Validity::Valid, what),
+        (None, Some((false, what, _))) if first_host_lost(history, false).is_some() => (
             Validity::Unknown(UnknownKind::Suspect),
             format!("{what}, but a machine had been unreachable"),
         ),
-        (None, Some((event, (false, what)))) => {
+        (None, Some((false, what, event))) => {
             let violation = Evidence::broken(Anomaly::NoRecovery, what, vec![event]);
             return Ok(verdict(name, statistics, vec![violation]));
         }
-        (None, passed) => (Validity::Valid, passed.map(|(_, (_, what))| what).unwrap_or_default()),
     };
     Ok(CheckVerdict::new(name, validity, reason, statistics))
 }

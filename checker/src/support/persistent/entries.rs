@@ -1,6 +1,5 @@
 //! A persistent sorted map.
 
-use std::fmt;
 use std::hash::{Hash, Hasher};
 
 use rpds::RedBlackTreeMapSync;
@@ -8,11 +7,12 @@ use rpds::RedBlackTreeMapSync;
 use super::hash_of;
 
 /// A map. With `()` values it is a set, and with `usize` values a multiset.
-#[derive(Clone)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entries<K: Ord, V> {
-    entries: RedBlackTreeMapSync<K, V>,
-    /// The sum of the entries' hashes, which is independent of insertion order.
+    /// The sum of the entries' hashes, which is independent of insertion order. It comes first, so
+    /// that it is compared first.
     hash: u64,
+    entries: RedBlackTreeMapSync<K, V>,
 }
 
 impl<K: Ord + Clone + Hash, V: Clone + Hash> Entries<K, V> {
@@ -106,23 +106,9 @@ impl<K: Ord + Clone + Hash, V: Clone + Hash> FromIterator<(K, V)> for Entries<K,
     }
 }
 
-impl<K: Ord, V: PartialEq> PartialEq for Entries<K, V> {
-    fn eq(&self, other: &Self) -> bool {
-        self.hash == other.hash && self.entries == other.entries
-    }
-}
-
-impl<K: Ord, V: Eq> Eq for Entries<K, V> {}
-
 impl<K: Ord, V> Hash for Entries<K, V> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write_u64(self.hash);
-    }
-}
-
-impl<K: Ord + fmt::Debug, V: fmt::Debug> fmt::Debug for Entries<K, V> {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_map().entries(self.entries.iter()).finish()
     }
 }
 

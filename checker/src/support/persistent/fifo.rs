@@ -1,6 +1,5 @@
 //! A persistent FIFO queue.
 
-use std::fmt;
 use std::hash::{Hash, Hasher};
 
 use rpds::QueueSync;
@@ -26,27 +25,22 @@ const fn inverse(number: u64) -> u64 {
 }
 
 /// A queue whose versions share their elements.
-#[derive(Clone)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fifo<T> {
-    elements: QueueSync<T>,
+    /// The rolling hash of the elements. It comes first, so that it is compared first.
     hash: u64,
+    elements: QueueSync<T>,
     /// [`BASE`] to the power of the length.
     power: u64,
 }
 
+impl<T> Default for Fifo<T> {
+    fn default() -> Self {
+        Fifo { hash: 0, elements: QueueSync::new_sync(), power: 1 }
+    }
+}
+
 impl<T: Clone + Hash> Fifo<T> {
-    pub fn new() -> Fifo<T> {
-        Fifo { elements: QueueSync::new_sync(), hash: 0, power: 1 }
-    }
-
-    pub fn len(&self) -> usize {
-        self.elements.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.elements.is_empty()
-    }
-
     pub fn first(&self) -> Option<&T> {
         self.elements.peek()
     }
@@ -78,35 +72,9 @@ impl<T: Clone + Hash> Fifo<T> {
     }
 }
 
-impl<T: Clone + Hash> Default for Fifo<T> {
-    fn default() -> Self {
-        Fifo::new()
-    }
-}
-
-impl<T: Clone + Hash> FromIterator<T> for Fifo<T> {
-    fn from_iter<I: IntoIterator<Item = T>>(elements: I) -> Self {
-        elements.into_iter().fold(Fifo::new(), |queue, element| queue.with(element))
-    }
-}
-
-impl<T: PartialEq> PartialEq for Fifo<T> {
-    fn eq(&self, other: &Self) -> bool {
-        self.hash == other.hash && self.elements == other.elements
-    }
-}
-
-impl<T: Eq> Eq for Fifo<T> {}
-
 impl<T> Hash for Fifo<T> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write_u64(self.hash);
-    }
-}
-
-impl<T: fmt::Debug> fmt::Debug for Fifo<T> {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_list().entries(self.elements.iter()).finish()
     }
 }
 
@@ -118,13 +86,19 @@ mod tests {
 
     use super::*;
 
+    impl FromIterator<u32> for Fifo<u32> {
+        fn from_iter<I: IntoIterator<Item = u32>>(elements: I) -> Self {
+            elements.into_iter().fold(Self::default(), |queue, element| queue.with(element))
+        }
+    }
+
     proptest! {
         /// `Some` enqueues and `None` dequeues.
         #[test]
         fn matches_a_deque_and_hashes_by_content(
             steps in proptest::collection::vec(proptest::option::of(0..3_u32), 0..40),
         ) {
-            let mut fifo = Fifo::new();
+            let mut fifo = Fifo::<u32>::default();
             let mut expected = VecDeque::new();
             for step in steps {
                 match step {
@@ -141,7 +115,7 @@ mod tests {
                 }
                 let fresh: Fifo<u32> = expected.iter().copied().collect();
                 prop_assert_eq!((&fifo, fifo.hash, fifo.power), (&fresh, fresh.hash, fresh.power));
-                prop_assert_eq!(fifo.len(), expected.len());
+                prop_assert_eq!(fifo.elements.len(), expected.len());
                 prop_assert!(fifo.iter().eq(expected.iter()));
             }
         }

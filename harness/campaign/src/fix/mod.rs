@@ -20,7 +20,7 @@ use labrys_run::runner::{
     Experiment, Listener, Message, Perform, Purpose, RunRequest, configure, unless_invalid,
 };
 
-use self::variations::{Baseline, Conclusion, Variation, Variations};
+use self::variations::{Baseline, Conclusion, Variations};
 use crate::shrink::{with_faults, with_faults_of};
 
 /// Minimum number of invocations in the original run for a function to be expected in the replay. A
@@ -66,14 +66,9 @@ impl Replay<'_> {
         let replay = result.directory()?;
         let Some(mut passed) = verdict_awaiting(&replay, FIXED)? else { return Ok(result) };
         if let Some(why) = self.why_inconclusive(&replay)? {
-            return self.conclude(
-                &replay,
-                &passed,
-                &Conclusion::Undecided(
-                    UnknownKind::NothingTested,
-                    format!("the replay passes, but {why}"),
-                ),
-            );
+            let why = format!("the replay passes, but {why}");
+            let undecided = Conclusion::Undecided(UnknownKind::NothingTested, why);
+            return runs::conclude(self.config, &replay, passed, undecided.check());
         }
         if labrys_run::resolve::can_sweep(&self.config.to_options(), &self.request.configure()?.1) {
             let swept = self.sweep();
@@ -104,10 +99,11 @@ impl Replay<'_> {
                 passed.checks.push(CheckVerdict::new(SWEEP, Validity::Valid, covered, Vec::new()));
             } else {
                 passed.coverage = swept.directory()?.read_verdict()?.coverage;
-                return self.conclude(&replay, &passed, &Conclusion::Fixed(covered));
+                let fixed = Conclusion::Fixed(covered).check();
+                return runs::conclude(self.config, &replay, passed, fixed);
             }
         }
-        self.vary(violation, &replay, &passed)
+        self.vary(violation, &replay, passed)
     }
 
     /// Sweeps the system as it is now. A change often moves a bug to another message, where the old
@@ -130,7 +126,7 @@ impl Replay<'_> {
         &self,
         mut violation: RecordedViolation,
         replay: &RunDirectory,
-        passed: &Verdict,
+        passed: Verdict,
     ) -> Result<RunResult> {
         self.note("the replay passes, which may be luck: trying the same faults in other runs");
         let out = tempfile::tempdir_in(replay.internal())?;
@@ -145,11 +141,11 @@ impl Replay<'_> {
             Variations::new(&perform, self.listener, self.config, &listed, &mut violation)
                 .conclude(|| self.before(replay));
         let concluded = write_file(&replay.config(), violation.added_to(&self.config.to_toml()))
-            .and_then(|()| self.conclude(replay, passed, &conclusion));
+            .and_then(|()| runs::conclude(self.config, replay, passed, conclusion.check()));
         let Conclusion::Failed(what, variation) = conclusion else { return concluded };
         unless_invalid(Validity::Invalid, concluded.map(drop), self.listener)?;
         self.note(&what);
-        let Variation { config, mut result } = *variation;
+        let (config, mut result) = *variation;
         if let Err(error) = self.report(config, &mut result) {
             (self.listener)(Message::Warning(format!("{error:#}")));
             // Keep the temporary directory, which may still hold the invalid run.
@@ -220,17 +216,6 @@ impl Replay<'_> {
         let run = original.directory.as_deref().map(RunDirectory::open).transpose()?;
         let programs = run.map(|run| run.programs()).filter(|archive| archive.is_file());
         Ok(Some(Baseline { listed: with_faults_of(&config, replay)?, config, programs }))
-    }
-
-    /// Adds `conclusion` to the verdict and the report of a replay that has `passed` all other
-    /// checks.
-    fn conclude(
-        &self,
-        replay: &RunDirectory,
-        passed: &Verdict,
-        conclusion: &Conclusion,
-    ) -> Result<RunResult> {
-        runs::conclude(self.config, replay, passed.clone(), conclusion.check())
     }
 
     /// Repeats an invalid variation as an ordinary run, to get its story. If the violation does not

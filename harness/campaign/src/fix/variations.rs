@@ -67,12 +67,6 @@ pub struct Baseline {
     pub programs: Option<PathBuf>,
 }
 
-/// A variation that has been performed.
-pub struct Variation {
-    pub config: TestConfig,
-    pub result: RunResult,
-}
-
 /// Performs a run.
 type Perform<'a> = &'a (dyn Fn(&TestConfig, &Experiment) -> RunResult + Sync);
 
@@ -82,8 +76,8 @@ pub enum Conclusion {
     Fixed(String),
     /// No variation was invalid, but that may be luck.
     Undecided(UnknownKind, String),
-    /// This variation was invalid.
-    Failed(String, Box<Variation>),
+    /// The variation with this configuration and result was invalid.
+    Failed(String, Box<(TestConfig, RunResult)>),
 }
 
 impl Conclusion {
@@ -266,10 +260,7 @@ impl<'a> Variations<'a> {
                 } else {
                     format!("run {} with the same faults showed a different violation", self.runs)
                 };
-                return Conclusion::Failed(
-                    what,
-                    Box::new(Variation { config: config.clone(), result: result.clone() }),
-                );
+                return Conclusion::Failed(what, Box::new((config.clone(), result.clone())));
             }
             Some((_, result)) => {
                 format!("not all of these were valid. The first that was not: {result}")

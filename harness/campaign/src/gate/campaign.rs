@@ -157,13 +157,13 @@ impl Campaign {
     /// Takes all remaining runs, as messages for workers. The number of seeds must be limited.
     pub fn take_runs(&mut self, known: &Waivers, shard: Shard) -> Vec<QueuedRun> {
         let seeds = self.seeds.take_next(u64::MAX);
-        let request = |seed| {
-            serde_json::json!(RunRequest::new(TestOptions { out: None, ..self.options_of(seed) }))
-        };
         let run = |seed| QueuedRun {
             campaign: self.name.clone(),
             seed,
-            request: request(seed),
+            request: serde_json::json!(RunRequest::new(TestOptions {
+                out: None,
+                ..self.options_of(seed)
+            })),
             known: known.clone(),
             sweep_shard: (self.sweep_seed == Some(seed))
                 .then(|| format!("{}/{}", shard.number, shard.count)),
@@ -185,28 +185,19 @@ impl Campaign {
         let shown_by = |run: &RunResult, violation: &Violation| {
             run.sweep.as_ref().and(RunDirectory::open(run.directory_of(&violation.id)?).ok())
         };
+        let seeds = Seeds::repeated(run.seed, self.repetitions);
         let repeated = if interrupt::received().is_some()
             || new.iter().all(|violation| shown_by(run, violation).is_some())
         {
             Vec::new()
         } else if run.is_on_real_nodes {
-            run_and_prune(
-                &options,
-                Seeds::repeated(run.seed, self.repetitions),
-                Some(1),
-                &with_real_nodes(tester),
-            )
+            run_and_prune(&options, seeds, Some(1), &with_real_nodes(tester))
         } else if self.options.capabilities().replays {
             // A simulated run is deterministic, so one repetition is enough.
             let request = RunRequest::new(options.clone()).with_seed(run.seed);
             vec![tester.run_quietly(&RunRequest { is_repetition: true, ..request })]
         } else {
-            run_and_prune(
-                &self.options,
-                Seeds::repeated(run.seed, self.repetitions),
-                self.jobs,
-                tester,
-            )
+            run_and_prune(&self.options, seeds, self.jobs, tester)
         };
         if run.run_directory.is_none() {
             run.run_directory =
@@ -287,11 +278,11 @@ pub fn run_and_prune(
     for run in runs.iter_mut().filter(|run| run.is(Validity::Valid) && run.sweep.is_none()) {
         remove_if_fetched(run, tester);
     }
-    if let Some(latest) =
-        options.out.as_ref().map(|out| out.join("latest")).filter(|link| !link.exists())
+    if let Some(out) = &options.out
+        && !out.join("latest").exists()
     {
         // The link is dangling, or there is none.
-        let _ = fs::remove_file(latest);
+        let _ = fs::remove_file(out.join("latest"));
     }
     runs
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use labrys_config::files::{parse_toml, read_input};
 use labrys_config::{ConfigError, TestOptions};
 use labrys_run::runner::configure;
 use labrys_seed::Seed;
@@ -78,13 +79,10 @@ impl GateFile {
     /// A file that has none of the keys `campaigns`, `budget` and `test-count` is read as a single
     /// campaign, named after the file.
     pub fn read(path: &Path) -> anyhow::Result<GateFile> {
-        let text = std::fs::read_to_string(path)
-            .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
-        let malformed =
-            |source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) };
-        let table: toml::Table = text.parse().map_err(malformed)?;
+        let text = read_input(path)?;
+        let table: toml::Table = parse_toml(&text, path)?;
         if ["campaigns", "budget", "test-count"].iter().any(|key| table.contains_key(*key)) {
-            return GateFile::validate(toml::from_str(&text).map_err(malformed)?, path);
+            return GateFile::validate(parse_toml(&text, path)?, path);
         }
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         let campaign = Campaign::File(path.file_name().unwrap_or_default().into());

@@ -87,7 +87,8 @@ pub struct Observer<'a> {
 /// A gate in progress.
 pub struct Gate {
     campaigns: Vec<Campaign>,
-    ledger: Arc<Ledger>,
+    /// The record of its runs.
+    pub ledger: Arc<Ledger>,
     results: Results,
     tester: Tester,
     out: PathBuf,
@@ -115,7 +116,7 @@ impl Gate {
         };
         seeds_of(subject.seed)?;
         let ledger = Arc::new(Ledger::open(subject, tester.log)?);
-        let seed = ledger.seed();
+        let seed = ledger.seed;
         let seeds = seeds_of(seed)?;
         let out =
             fs::canonicalize(&settings.out).with_context(|| settings.out.display().to_string())?;
@@ -301,11 +302,6 @@ impl Gate {
         results
     }
 
-    /// Returns the gate's ledger.
-    pub fn ledger(&self) -> &Ledger {
-        &self.ledger
-    }
-
     fn save(&self, observer: &Observer<'_>) {
         self.ledger.save(|| {
             let results = self.results();
@@ -322,8 +318,10 @@ impl Gate {
     pub fn write_results(&self) -> anyhow::Result<()> {
         let results = self.results();
         results.write(&self.out)?;
-        let mut campaigns = self.campaigns.iter();
-        campaigns.try_for_each(|campaign| campaign.write_list(&results.campaigns[&campaign.name]))
+        for campaign in &self.campaigns {
+            campaign.write_list(&results.campaigns[&campaign.name])?;
+        }
+        Ok(())
     }
 
     /// Returns the waivers that have not expired.
@@ -357,12 +355,18 @@ impl Gate {
         runs
     }
 
-    /// Adds runs to the results, and reproduces their new violations.
+    /// Adds runs to the results, and reproduces those of their violations that are neither known
+    /// nor reproduced yet.
     fn record(&mut self, index: usize, runs: Vec<RunResult>) {
         let started = Instant::now();
         for mut run in runs {
             let campaign = &self.campaigns[index];
-            let new = self.new_violations(index, &run);
+            let is_new = |violation: &&Violation| {
+                let signature = signature(&campaign.name, &violation.id);
+                self.results.status(&campaign.name, &violation.id) != Status::Known
+                    && !self.results.reproductions.contains_key(&signature)
+            };
+            let new: Vec<Violation> = run.violates.iter().filter(is_new).cloned().collect();
             if !new.is_empty() {
                 match campaign.reproduce(&mut run, &new, &self.tester_of(index)) {
                     // Discard interrupted repetitions: they do not show how often the violation
@@ -376,16 +380,6 @@ impl Gate {
             self.results.campaigns.entry(campaign.name.clone()).or_default().push(run);
         }
         self.campaigns[index].spent += started.elapsed();
-    }
-
-    /// Returns the violations of `run` that are neither known nor reproduced yet.
-    fn new_violations(&self, index: usize, run: &RunResult) -> Vec<Violation> {
-        let is_new = |violation: &&Violation| {
-            let campaign = &self.campaigns[index].name;
-            self.results.status(campaign, &violation.id) != Status::Known
-                && !self.results.reproductions.contains_key(&signature(campaign, &violation.id))
-        };
-        run.violates.iter().filter(is_new).cloned().collect()
     }
 
     fn log_run(&self, index: usize, run: &RunResult) {

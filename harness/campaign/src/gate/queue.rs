@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{anyhow, bail};
 use async_nats::ConnectOptions;
@@ -74,8 +74,7 @@ pub async fn submit(
     let queue = Queue::open(server, log).await?;
     // Gates with the same seed can be queued at the same time, so a gate is identified by a
     // timestamp instead of its seed.
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let gate = now.as_nanos().to_string();
+    let gate = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos().to_string();
     let config = pull::Config {
         durable_name: Some(gate.clone()),
         filter_subject: format!("{STREAM}.{gate}.result"),
@@ -122,7 +121,7 @@ pub async fn serve(
         let gate = gate_of(&message);
         if queue.is_awaited(gate).await {
             let (result, archive) = with_heartbeats(&message, async {
-                let result = execute_in_background(&message, &run, execute.clone()).await;
+                let result = execute_in_background(&message, run.clone(), execute.clone()).await;
                 let archive = queue.send_directory(gate, &result).await;
                 (result, archive)
             })
@@ -169,21 +168,17 @@ fn gate_of(message: &Message) -> &str {
     message.subject.split('.').nth(1).unwrap_or_default()
 }
 
-fn parse_run(payload: &[u8]) -> Result<QueuedRun, String> {
-    let run: QueuedRun = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
-    fs::check_name(&run.campaign)?;
+fn parse_run(payload: &[u8]) -> anyhow::Result<QueuedRun> {
+    let run: QueuedRun = serde_json::from_slice(payload)?;
+    fs::check_name(&run.campaign).map_err(anyhow::Error::msg)?;
     Ok(run)
 }
 
 /// Parses a result, which must belong to one of the `expected` campaigns and seeds.
-fn parse_result(payload: &[u8], expected: &BTreeSet<(&str, u64)>) -> Result<QueuedResult, String> {
-    let result: QueuedResult =
-        serde_json::from_slice(payload).map_err(|error| error.to_string())?;
+fn parse_result(payload: &[u8], expected: &BTreeSet<(&str, u64)>) -> anyhow::Result<QueuedResult> {
+    let result: QueuedResult = serde_json::from_slice(payload)?;
     if !expected.contains(&(result.campaign.as_str(), result.run.seed)) {
-        return Err(format!(
-            "this gate has no run `{}` with seed {}",
-            result.campaign, result.run.seed
-        ));
+        bail!("this gate has no run `{}` with seed {}", result.campaign, result.run.seed);
     }
     Ok(result)
 }
@@ -191,11 +186,10 @@ fn parse_result(payload: &[u8], expected: &BTreeSet<(&str, u64)>) -> Result<Queu
 /// Executes a run on another thread.
 async fn execute_in_background(
     message: &Message,
-    run: &QueuedRun,
+    run: QueuedRun,
     execute: impl Fn(&QueuedRun) -> RunResult + Send + 'static,
 ) -> RunResult {
     let seed = run.seed;
-    let run = run.clone();
     if message.info().is_ok_and(|info| info.delivered > MAX_DELIVERIES) {
         return RunResult::failed(
             seed,
@@ -245,11 +239,10 @@ impl Queue {
     /// Connects to the server, and creates the stream if it is missing.
     async fn open(address: &ServerAddr, log: fn(&str)) -> anyhow::Result<Queue> {
         let failed = |error: &dyn Display| {
-            let host = address.host();
-            let port = address.port();
             anyhow!(
-                "--queue: no NATS JetStream at {host}:{port} ({error}). Start it with \
-                 `nats-server -js`"
+                "--queue: no NATS JetStream at {}:{} ({error}). Start it with `nats-server -js`",
+                address.host(),
+                address.port()
             )
         };
         let mut options = ConnectOptions::new();
@@ -287,7 +280,7 @@ impl Queue {
 
     /// Reports a malformed message and acknowledges it, so that it is not delivered again. A copy
     /// stays on the server for inspection.
-    async fn reject(&self, message: &Message, problem: &str) {
+    async fn reject(&self, message: &Message, problem: &anyhow::Error) {
         let subject = format!("{STREAM}.{}.rejected", gate_of(message));
         let copied =
             self.store(&subject, PublishMessage::build().payload(message.payload.clone())).await;

@@ -202,6 +202,7 @@ impl<'a> Summary<'a> {
             is_complete && !violations.contains_key(*known) && !excused.contains(known)
         });
         let not_seen = not_seen.map(String::as_str).collect();
+        let all_runs = results.campaigns.values().flatten();
         Summary {
             exit_code: exit_code(&campaigns, &missing_shards, results.interrupted),
             campaigns,
@@ -214,8 +215,10 @@ impl<'a> Summary<'a> {
                 .iter()
                 .map(|(name, runs)| (name.as_str(), never_covered(runs)))
                 .insert_all(),
-            runs_on_real_nodes: count_runs(results, |run| run.is_on_real_nodes),
-            not_started_on_real_nodes: count_runs(results, |run| run.has_not_started_on_real_nodes),
+            runs_on_real_nodes: all_runs.clone().filter(|run| run.is_on_real_nodes).count(),
+            not_started_on_real_nodes: all_runs
+                .filter(|run| run.has_not_started_on_real_nodes)
+                .count(),
             missing_shards,
             first_error,
             interrupted: results.interrupted,
@@ -351,29 +354,28 @@ impl<'a> Summary<'a> {
         match self.exit_code {
             0 => format!("{}: no new violation", word(Validity::Valid)),
             1 => format!("{}: new kinds of violations: {new}", word(Validity::Invalid)),
-            2 if self.interrupted => {
-                format!(
-                    "{}: no new violation, but the gate was interrupted",
-                    word(Validity::Unknown(UnknownKind::Interrupted))
-                )
-            }
-            2 if self.sweeps.values().any(|sweep| sweep.left > 0) => format!(
-                "{}: no new violation, but a sweep has not tried all its points",
-                word(Validity::Unknown(UnknownKind::Limit))
-            ),
             2 => {
-                let kind = self.campaigns.values().filter_map(|counts| counts.unknown_kind).max();
                 let word = word(Validity::Unknown(UnknownKind::NothingTested));
-                if kind == Some(UnknownKind::FaultMissed) {
-                    format!("{word}: no new violation. {TOO_MANY_MISSED}")
-                } else {
-                    format!("{word}: no new violation, but some results are unknown")
-                }
+                format!("{word}: no new violation{}", self.doubt())
             }
             _ if self.first_error.is_none() => {
                 "no verdict: the results are not complete".to_owned()
             }
             _ => "no verdict: the environment failed, so some results are missing".to_owned(),
+        }
+    }
+
+    /// Returns the end of the headline of a gate whose verdict is unknown.
+    fn doubt(&self) -> String {
+        let kind = self.campaigns.values().filter_map(|counts| counts.unknown_kind).max();
+        if self.interrupted {
+            ", but the gate was interrupted".to_owned()
+        } else if self.sweeps.values().any(|sweep| sweep.left > 0) {
+            ", but a sweep has not tried all its points".to_owned()
+        } else if kind == Some(UnknownKind::FaultMissed) {
+            format!(". {TOO_MANY_MISSED}")
+        } else {
+            ", but some results are unknown".to_owned()
         }
     }
 
@@ -418,10 +420,6 @@ fn sweeps(results: &Results) -> BTreeMap<&str, SweepProgress> {
         }
     }
     sums
-}
-
-fn count_runs(results: &Results, predicate: fn(&RunResult) -> bool) -> usize {
-    results.campaigns.values().flatten().filter(|run| predicate(run)).count()
 }
 
 /// Returns the exit code. A new violation takes precedence over missing results, because the gate
@@ -486,24 +484,26 @@ impl ViolationKind<'_> {
     /// Returns a line for each of these that is known: the reproduction rate, the path of the
     /// report, and the command that repeats the violation.
     fn next_steps(&self) -> String {
-        let repeated = self.reproduction.filter(|reproduction| reproduction.repetitions > 0).map(
-            |Reproduction { repetitions, failed, .. }| {
-                format!("  reproduced in {failed} of {repetitions} repetitions with this seed\n")
-            },
-        );
-        let page =
-            self.run_directory.map(|directory| from_here(directory.join("report/index.html")));
-        let report = page.map(|page| format!("  report  {page}\n"));
-        let repeat = self.reproduction.map(|again| {
+        let mut text = String::new();
+        if let Some(Reproduction { repetitions, failed, .. }) = self.reproduction
+            && *repetitions > 0
+        {
+            text +=
+                &format!("  reproduced in {failed} of {repetitions} repetitions with this seed\n");
+        }
+        if let Some(directory) = self.run_directory {
+            text += &format!("  report  {}\n", from_here(directory.join("report/index.html")));
+        }
+        if let Some(again) = self.reproduction {
             // Prefer the run's own campaign file: only that has the recording beside it, with which
             // a replay is compared.
             let file = match self.run_directory.map(RunDirectory::open) {
                 Some(Ok(run)) if again.testbed.capabilities().replays => run.config(),
                 _ => again.file.clone(),
             };
-            format!("  repeat  {} {}\n", again.testbed.command(), from_here(file))
-        });
-        [repeated, report, repeat].into_iter().flatten().collect()
+            text += &format!("  repeat  {} {}\n", again.testbed.command(), from_here(file));
+        }
+        text
     }
 }
 

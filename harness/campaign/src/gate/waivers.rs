@@ -10,6 +10,7 @@ use labrys_checker::Checker as _;
 use labrys_checker::invariants::{COMMANDS_DECIDED, COMMANDS_PASS};
 use labrys_checker::violation::ViolationId;
 use labrys_config::ConfigError;
+use labrys_config::files::{parse_toml, read_input};
 use labrys_run::recorded::result::{ANOTHER_ATTEMPT, SWEEP};
 use serde::{Deserialize, Serialize};
 use toml::value::{Date, Datetime};
@@ -85,13 +86,13 @@ pub fn can_be_known(violation: &ViolationId) -> bool {
 
 /// Reads a waivers file. A missing file counts as empty unless `is_required`.
 pub fn read(path: &Path, is_required: bool) -> Result<Waivers, ConfigError> {
-    match std::fs::read_to_string(path) {
-        Ok(text) => toml::from_str(&text).map_err(|source| ConfigError::Malformed {
-            path: path.to_owned(),
-            source: Box::new(source),
-        }),
-        Err(error) if error.kind() == ErrorKind::NotFound && !is_required => Ok(Waivers::new()),
-        Err(source) => Err(ConfigError::Unreadable { path: path.to_owned(), source }),
+    match read_input(path) {
+        Err(ConfigError::Unreadable { source, .. })
+            if source.kind() == ErrorKind::NotFound && !is_required =>
+        {
+            Ok(Waivers::new())
+        }
+        text => parse_toml(&text?, path),
     }
 }
 

@@ -71,7 +71,8 @@ pub struct Subject<'a> {
 pub struct Ledger {
     out: PathBuf,
     campaigns: BTreeMap<String, TestOptions>,
-    seed: u64,
+    /// The first seed.
+    pub seed: u64,
     budget: Option<Duration>,
     spent_before: Duration,
     opened: Instant,
@@ -192,11 +193,6 @@ impl Ledger {
                 unclaimed.entry((campaign.clone(), result.seed)).or_default().push(result.clone());
             }
         }
-    }
-
-    /// Returns the first seed.
-    pub fn seed(&self) -> u64 {
-        self.seed
     }
 
     /// Returns the time spent so far, including that before a resume.
@@ -341,8 +337,10 @@ impl Ledger {
         !self.campaigns[campaign].capabilities().is_local
     }
 
-    fn is_disk_full(&self) -> bool {
-        free_mib(&self.out).is_ok_and(|free_mib| free_mib < MIN_FREE_MIB)
+    /// Returns whether the local disk is too full for a campaign that has remote machines.
+    fn is_disk_full(&self, campaign: &str) -> bool {
+        self.has_machines(campaign)
+            && free_mib(&self.out).is_ok_and(|free_mib| free_mib < MIN_FREE_MIB)
     }
 
     fn attempt(
@@ -352,7 +350,7 @@ impl Ledger {
         campaign: &str,
         seed: u64,
     ) -> (RunResult, Option<Attempt>) {
-        if self.has_machines(campaign) && self.is_disk_full() {
+        if self.is_disk_full(campaign) {
             let message = format!(
                 "{} has less than {MIN_FREE_MIB} MiB free. Free some space",
                 self.out.display()
@@ -382,15 +380,15 @@ impl Ledger {
         });
         let attempt = lock(&began).take();
         if result.error.is_some() && !result.is_usage_error {
-            if self.has_machines(campaign) && self.is_disk_full() {
+            if self.is_disk_full(campaign) {
                 result.obstacle.get_or_insert(Obstacle::Unready);
             }
             // The run's process may have been killed before its check.
-            let checked = attempt
-                .iter()
-                .filter(|attempt| attempt.has_history())
-                .flat_map(|attempt| attempt.check(&self.campaigns[campaign]));
-            if let Some(mut checked) = checked.into_iter().find(|it| it.is(Validity::Invalid)) {
+            if let Some(attempt) = &attempt
+                && attempt.has_history()
+                && let Ok(mut checked) = attempt.check(&self.campaigns[campaign])
+                && checked.is(Validity::Invalid)
+            {
                 checked.add_checks_of(&result);
                 result = RunResult { is_on_real_nodes: result.is_on_real_nodes, ..checked };
             }
@@ -471,13 +469,15 @@ impl Ledger {
     /// Looks through a fully fetched run for signs of a violation, before the retention policy may
     /// delete its files.
     fn retain(&self, attempt: &Attempt) {
-        let is_cut_short =
+        let mut is_cut_short =
             lock(&self.state).cut_short.iter().any(|other| other.directory == attempt.directory);
-        let violation = is_cut_short
-            .then(|| attempt.violation_in_files(&self.campaigns[&attempt.campaign]))
-            .flatten();
-        violation.iter().for_each(|result| self.add_salvaged(attempt, result));
-        self.warn(lock(&self.state).retention.add(attempt, is_cut_short && violation.is_none()));
+        if is_cut_short
+            && let Some(result) = attempt.violation_in_files(&self.campaigns[&attempt.campaign])
+        {
+            self.add_salvaged(attempt, &result);
+            is_cut_short = false;
+        }
+        self.warn(lock(&self.state).retention.add(attempt, is_cut_short));
     }
 
     /// Cleans up after the last run. Returns lines for the user about what was repeated or deleted,

@@ -53,7 +53,9 @@ fn open(root: &Root, path: &str) -> Result<RunDirectory, HttpError> {
         .iter()
         .filter(|file| file.exists())
     {
-        root.confine(file)?.is_file().then_some(()).ok_or_else(HttpError::not_found)?;
+        if !root.confine(file)?.is_file() {
+            return Err(HttpError::not_found());
+        }
     }
     Ok(directory)
 }

@@ -165,6 +165,16 @@ pub fn reseeded(config: &TestConfig, purpose: &str, attempt: u64) -> TestConfig 
     TestConfig { seed: if attempt == 0 { config.seed } else { other }, ..config.clone() }
 }
 
+fn time_limit_ms(config: &TestConfig) -> u64 {
+    config.time_limit.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+/// Returns when the last of the listed faults ends, or 0 if there is none.
+fn end_of_faults_ms(config: &TestConfig) -> u64 {
+    let faults = config.faults.0.iter();
+    faults.map(|fault| fault.at_ms.saturating_add(fault.duration_ms)).max().unwrap_or(0)
+}
+
 /// A run that failed in the way that is being preserved.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Failed {

@@ -8,7 +8,7 @@ use labrys_faults::plan::TimedFault;
 use labrys_faults::types::{Fault, PartitionShape, PointAction, PowerLoss, Target};
 use labrys_host::CLIENTS;
 
-use super::{OutOfRuns, Search, Tried, with_faults};
+use super::{OutOfRuns, Search, Tried, end_of_faults_ms, time_limit_ms, with_faults};
 
 /// Maximum number of passes over all reductions. One reduction can enable another, but each pass
 /// costs runs.
@@ -85,27 +85,18 @@ impl<'a> Search<'a> {
     }
 
     fn end_earlier(&mut self) -> Tried {
-        let limit_ms = u64::try_from(self.best.time_limit.as_millis()).unwrap_or(u64::MAX);
-        let seen_ms = self.failed.last_ms.next_multiple_of(GRANULARITY_MS).max(GRANULARITY_MS);
+        let limit_ms = time_limit_ms(&self.best);
+        let seen_ms = rounded_up(self.failed.last_ms);
         let ends = if self.trials.are_instant() {
             vec![limit_ms / 8, limit_ms / 4, limit_ms / 2, limit_ms * 3 / 4, seen_ms]
         } else {
             // Try many end times only if runs are cheap. A violation may show only in the final
             // reads, long after the last fault.
-            let ends_ms = self
-                .best
-                .faults
-                .0
-                .iter()
-                .map(|fault| fault.at_ms.saturating_add(fault.duration_ms));
-            let last_ms = ends_ms.max().unwrap_or(0).saturating_add(LEAD_MS);
+            let last_ms = end_of_faults_ms(&self.best).saturating_add(LEAD_MS);
             if last_ms < seen_ms { vec![last_ms, seen_ms] } else { vec![seen_ms] }
         };
-        let ends = ends
-            .into_iter()
-            .map(|end_ms| end_ms.next_multiple_of(GRANULARITY_MS).max(GRANULARITY_MS));
         let best = self.best.clone();
-        let earlier = ends.filter(|end_ms| *end_ms < limit_ms);
+        let earlier = ends.into_iter().map(rounded_up).filter(|end_ms| *end_ms < limit_ms);
         self.first_of(earlier.map(|end_ms| ending(&best, end_ms)))
     }
 
@@ -150,8 +141,7 @@ impl<'a> Search<'a> {
     fn shorten_faults(&mut self) -> Tried {
         let shortest_ms = if self.trials.are_instant() { 0 } else { LEAD_MS / 2 };
         self.change_faults(|fault| {
-            let lengths = [fault.duration_ms / 8, fault.duration_ms / 2];
-            let lengths = lengths.map(|ms| ms.next_multiple_of(GRANULARITY_MS).max(GRANULARITY_MS));
+            let lengths = [fault.duration_ms / 8, fault.duration_ms / 2].map(rounded_up);
             let shorter =
                 lengths.into_iter().filter(|ms| (shortest_ms..fault.duration_ms).contains(ms));
             shorter.map(|duration_ms| TimedFault { duration_ms, ..fault.clone() }).collect()
@@ -203,6 +193,11 @@ impl<'a> Search<'a> {
     }
 }
 
+/// Rounds up to a multiple of [`GRANULARITY_MS`] other than 0.
+fn rounded_up(time_ms: u64) -> u64 {
+    time_ms.next_multiple_of(GRANULARITY_MS).max(GRANULARITY_MS)
+}
+
 fn as_kill(mut fault: Fault) -> Fault {
     if let Fault::IoPoint { action: action @ PointAction::PowerCut, .. } = &mut fault {
         *action = PointAction::Kill;
@@ -252,7 +247,7 @@ pub(super) fn last_episodes(config: &TestConfig, shown_ms: u64, end_ms: u64) -> 
         }
         busy_until_ms = busy_until_ms.max(fault.at_ms.saturating_add(fault.duration_ms));
     }
-    let end_ms = end_ms.min(config.time_limit.as_millis().try_into().unwrap_or(u64::MAX));
+    let end_ms = end_ms.min(time_limit_ms(config));
     let ended = ending(config, end_ms);
     let starts_ms = [0, 1, 3, 7].map(|earlier| starts_ms.iter().rev().nth(earlier).copied());
     let starts_ms = starts_ms.into_iter().flatten().filter(|start_ms| *start_ms < end_ms);

@@ -12,7 +12,7 @@ use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow, bail, ensure};
+use anyhow::{Context, bail, ensure};
 use labrys_checker::observer::{AppliedFault, applied_faults};
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_checker::violation::{Violation, ViolationId};
@@ -32,7 +32,8 @@ use tempfile::TempDir;
 use super::fault_lists::{explicit, planned, schedule};
 use super::reductions::last_episodes;
 use super::{
-    Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, cause, reseeded, with_faults,
+    Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, cause, end_of_faults_ms,
+    reseeded, time_limit_ms, with_faults,
 };
 use crate::Tester;
 
@@ -190,7 +191,8 @@ impl<'a> Shrinker<'a> {
         let mut seen = Vec::new();
         if let Some(path) = directory {
             let directory = RunDirectory::open(path)?;
-            let violations = violations_of_run(&directory.read_config()?, &directory)?;
+            let recorded = directory.read_config()?;
+            let violations = violations_of_run(&recorded, &directory)?;
             let names: Vec<String> =
                 violations.iter().map(|failed| failed.violation.id.to_string()).collect();
             if names.is_empty() {
@@ -204,7 +206,7 @@ impl<'a> Shrinker<'a> {
                 ));
             };
             (best, before) = (explicit(config, schedule(&directory)?), Some(failed.size));
-            if directory.read_config()?.to_toml() == config.to_toml()
+            if recorded.to_toml() == config.to_toml()
                 && self.tell_story(&directory, &failed.violation)
             {
                 told = Some(failed.violation.clone());
@@ -213,11 +215,8 @@ impl<'a> Shrinker<'a> {
                 seen.extend(self.reproduce_last_episodes(&best, &failed));
             } else if config.fail_fast {
                 // The run has stopped at its violation, perhaps hours before its time limit.
-                let ends_ms =
-                    best.faults.0.iter().map(|fault| fault.at_ms.saturating_add(fault.duration_ms));
-                best.time_limit = best
-                    .time_limit
-                    .min(Duration::from_millis(ends_ms.fold(failed.last_ms, u64::max)) * 2);
+                let last_ms = end_of_faults_ms(&best).max(failed.last_ms);
+                best.time_limit = best.time_limit.min(Duration::from_millis(last_ms) * 2);
             }
         } else if config.faults.0.is_empty() {
             best = with_faults(config, planned(config)?);
@@ -269,7 +268,7 @@ impl<'a> Shrinker<'a> {
                 Ok(Trial::Failed(config, failed)) => seen.push((*config, failed)),
                 Ok(Trial::Passed) => {}
                 Ok(Trial::Rejected) => {
-                    return Err(anyhow!(self.last_error.take().unwrap_or_default()));
+                    bail!(self.last_error.take().unwrap_or_default())
                 }
                 Err(OutOfRuns) => break,
             }
@@ -594,14 +593,12 @@ impl<'a> Shrinker<'a> {
     fn execute(&self, config: &TestConfig) -> anyhow::Result<Vec<Failed>> {
         let experiment = config.capabilities().replays.then(Experiment::default);
         let result = self.outcome(config, experiment.as_ref());
-        let verdict = result
-            .as_ref()
-            .map_or("cannot run".to_owned(), |(validity, _)| validity.name().to_owned());
-        let faults = config.faults.0.len();
-        let length_s = config.time_limit.as_secs_f64();
         // Do not log simulated runs: there are so many that they would push the results off the
         // screen.
         if !config.capabilities().replays && !self.is_stopped() {
+            let verdict = result.as_ref().map_or("cannot run", |(validity, _)| validity.name());
+            let faults = config.faults.0.len();
+            let length_s = config.time_limit.as_secs_f64();
             (self.tester.log)(&format!("  faults: {faults}, length: {length_s:.1} s: {verdict}"));
         }
         result.map(|(_, violations)| violations)
@@ -645,30 +642,26 @@ impl<'a> Shrinker<'a> {
         }
         let mut outcomes = outcomes.into_iter();
         let first = outcomes.next().expect("there is at least one job");
-        outcomes.flatten().for_each(|entry| {
-            self.recorded.entry(entry.config).or_default().push_back(entry.violations)
-        });
+        for entry in outcomes.flatten() {
+            self.recorded.entry(entry.config).or_default().push_back(entry.violations);
+        }
         Ok(first.map(|entry| entry.violations))
     }
 }
 
 impl Trials for Shrinker<'_> {
     fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<Trial, OutOfRuns> {
-        Ok(
-            match self
-                .replay_or_execute(candidate, attempt)?
-                .map(|violations| self.choose(violations))
-            {
-                Ok(Some(failed)) => {
-                    Trial::Failed(Box::new(attempted(candidate, "shrink", attempt)), failed)
-                }
-                Ok(None) => Trial::Passed,
-                Err(error) => {
-                    self.last_error = Some(format!("{error:#}"));
-                    Trial::Rejected
-                }
-            },
-        )
+        let violations = self.replay_or_execute(candidate, attempt)?;
+        Ok(match violations.map(|violations| self.choose(violations)) {
+            Ok(Some(failed)) => {
+                Trial::Failed(Box::new(attempted(candidate, "shrink", attempt)), failed)
+            }
+            Ok(None) => Trial::Passed,
+            Err(error) => {
+                self.last_error = Some(format!("{error:#}"));
+                Trial::Rejected
+            }
+        })
     }
 }
 
@@ -739,7 +732,7 @@ fn violations_of_run(config: &TestConfig, directory: &RunDirectory) -> anyhow::R
     let verdict = directory.read_verdict()?;
     let history = directory.read_history()?;
     let size = Size::of(config, schedule(directory)?.len(), &history, config.time_limit);
-    let limit_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
+    let limit_ms = time_limit_ms(config);
     let failed = |violation: Violation| {
         let detected_ms =
             detected_ns(&violation, &history, &verdict).map(|time_ns| time_ns / 1_000_000);

@@ -7,6 +7,7 @@ mod lookup;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use labrys_config::files::{parse_toml, read_input};
 use labrys_config::{ConfigError, NO_SYSTEM, TestOptions, invalid};
 use regex::{Regex, RegexBuilder};
 use serde::Deserialize;
@@ -61,21 +62,13 @@ impl Bug {
     /// Returns whether a `violation` of a run with these `files` has the bug's signature.
     pub fn looks_like(&self, violation: &str, files: &[String]) -> bool {
         let Some(signature) = &self.signature else { return false };
-        let is_in = |pattern: &str, text: &str| {
-            RegexBuilder::new(pattern)
-                .multi_line(true)
-                .build()
-                .is_ok_and(|regex| regex.is_match(text))
-        };
         is_in(&signature.violation, violation)
             && signature.with.iter().all(|pattern| files.iter().any(|file| is_in(pattern, file)))
     }
 
     /// Like [`Bug::looks_like`], for a run whose files are not complete yet.
     pub fn may_look_like(&self, violation: &str) -> bool {
-        let signature =
-            self.signature.clone().map(|signature| Signature { with: Vec::new(), ..signature });
-        Bug { signature, ..self.clone() }.looks_like(violation, &[])
+        self.signature.as_ref().is_some_and(|signature| is_in(&signature.violation, violation))
     }
 
     /// Returns the options of the test that reproduces the bug or, if `is_control`, those of its
@@ -94,10 +87,7 @@ impl Bug {
     }
 
     fn parse(path: &Path, text: &str) -> Result<Bug, ConfigError> {
-        let parsed: Bug = toml::from_str(text).map_err(|source| ConfigError::Malformed {
-            path: path.to_owned(),
-            source: Box::new(source),
-        })?;
+        let parsed: Bug = parse_toml(text, path)?;
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         for pattern in parsed
             .signature
@@ -109,6 +99,10 @@ impl Bug {
         }
         Ok(Bug { name, ..parsed })
     }
+}
+
+fn is_in(pattern: &str, text: &str) -> bool {
+    RegexBuilder::new(pattern).multi_line(true).build().is_ok_and(|regex| regex.is_match(text))
 }
 
 /// Returns the bugs of a built-in system, or of the system at a path, sorted by name.
@@ -148,14 +142,12 @@ fn on_disk(system: &str) -> Result<Vec<Bug>, ConfigError> {
     let Some(directory) = directory_of(system).filter(|directory| directory.exists()) else {
         return Ok(Vec::new());
     };
-    let unreadable =
-        |path: &Path, source| ConfigError::Unreadable { path: path.to_owned(), source };
+    let unreadable = |source| ConfigError::Unreadable { path: directory.clone(), source };
     let mut bugs = Vec::new();
-    for entry in fs::read_dir(&directory).map_err(|source| unreadable(&directory, source))? {
-        let path = entry.map_err(|source| unreadable(&directory, source))?.path();
+    for entry in fs::read_dir(&directory).map_err(unreadable)? {
+        let path = entry.map_err(unreadable)?.path();
         if path.extension().is_some_and(|extension| extension == "toml") {
-            let text = fs::read_to_string(&path).map_err(|source| unreadable(&path, source))?;
-            bugs.push(Bug::parse(&path, &text)?);
+            bugs.push(Bug::parse(&path, &read_input(&path)?)?);
         }
     }
     Ok(bugs)

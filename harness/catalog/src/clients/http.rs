@@ -105,10 +105,11 @@ impl RegisterProtocol for Http {
         {
             return Err(format!("`{wrong}` in `statuses` is not an HTTP status"));
         }
-        let sample = || Value::Int(0);
-        let cas = RegisterOp::CompareAndSet { expected: sample(), new: sample() };
-        let mut ops = [RegisterOp::Read, RegisterOp::Write(sample()), cas].into_iter();
-        ops.try_for_each(|op| self.request("localhost", "0", &op).map(drop))
+        let cas = RegisterOp::CompareAndSet { expected: Value::Int(0), new: Value::Int(0) };
+        for op in [RegisterOp::Read, RegisterOp::Write(Value::Int(0)), cas] {
+            self.request("localhost", "0", &op)?;
+        }
+        Ok(())
     }
 
     fn has_cas(&self) -> bool {

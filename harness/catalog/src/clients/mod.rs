@@ -14,7 +14,9 @@ mod settings;
 
 use std::sync::Arc;
 
+pub use self::http::Http;
 pub use self::protocol::{Endpoints, NodeStatus, Protocol, StatusSource};
+pub use self::redis::Redis;
 pub use self::settings::{AttachedCluster, ClusterSettings, NodeClock, register_probe};
 use crate::description::{Description, Variables};
 
@@ -25,22 +27,11 @@ type MakeProtocol = fn(&toml::Value, &Variables) -> Result<Arc<dyn Protocol>, St
 /// The built-in client protocols, by name.
 const PROTOCOLS: &[(&str, MakeProtocol)] = &[
     (etcd::NAME, registers::protocol::<etcd::Etcd>),
-    (http::NAME, registers::protocol::<http::Http>),
-    (redis::NAME, registers::protocol::<redis::Redis>),
+    (http::NAME, registers::protocol::<Http>),
+    (redis::NAME, registers::protocol::<Redis>),
     (reference_store::NAME, reference_store::protocol),
     (reference_store::sharded::NAME, reference_store::sharded::protocol),
 ];
-
-/// Returns the JSON Schemas of the built-in protocols that have settings, by name.
-pub fn settings_schemas(
-    generator: &mut schemars::SchemaGenerator,
-) -> [(&'static str, schemars::Schema); 3] {
-    [
-        (etcd::NAME, generator.subschema_for::<etcd::Etcd>()),
-        (http::NAME, generator.subschema_for::<http::Http>()),
-        (redis::NAME, generator.subschema_for::<redis::Redis>()),
-    ]
-}
 
 /// Builds the built-in protocol `name` with `settings`.
 pub(crate) fn protocol_of(

@@ -10,7 +10,6 @@ use labrys_checker::observer::Observation;
 use labrys_config::{ConfigError, TestConfig};
 use labrys_seed::Seed;
 use labrys_workloads::ClientFactory;
-use serde::Deserialize;
 
 use super::ClusterSettings;
 use crate::description::{Exits, Variables};
@@ -85,8 +84,7 @@ pub trait StatusSource: Send {
 }
 
 /// A node's self-reported state. Numbers that the system does not have are 0.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeStatus {
     /// Its member ID.
     pub member: u64,

@@ -137,13 +137,13 @@ struct Configured<P> {
 
 impl<P: RegisterProtocol> Protocol for Configured<P> {
     fn clients(&self, endpoints: &Endpoints) -> Result<Arc<dyn ClientFactory>, ConfigError> {
-        let of_node = |(address, variables): (&String, &Variables)| {
-            read::<P>(&self.settings, variables)
-                .map(|protocol| (address.clone(), Arc::new(protocol)))
-        };
-        let nodes = endpoints.addresses.iter().zip(&endpoints.variables).map(of_node);
-        let nodes: Result<Vec<(String, Arc<P>)>, String> = nodes.collect();
-        Ok(Arc::new(Clients { nodes: nodes.map_err(|problem| invalid("client", problem))? }))
+        let mut nodes = Vec::new();
+        for (address, variables) in endpoints.addresses.iter().zip(&endpoints.variables) {
+            let protocol = read::<P>(&self.settings, variables)
+                .map_err(|problem| invalid("client", problem))?;
+            nodes.push((address.clone(), Arc::new(protocol)));
+        }
+        Ok(Arc::new(Clients { nodes }))
     }
 
     fn status(&self, address: &str, from: Option<IpAddr>) -> Option<Box<dyn StatusSource>> {

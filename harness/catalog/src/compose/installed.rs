@@ -31,7 +31,7 @@ pub(super) fn replace_images(
     let mut has_source = false;
     for service in services.iter_mut() {
         let name = service.name.clone();
-        let definition = &definitions[&service.name];
+        let definition = &definitions[&name];
         if definition["build"].is_null() {
             continue;
         }
@@ -144,7 +144,7 @@ fn run_from_source(service: &mut Service, build: &Yaml, context: &Context<'_>) -
         &directory,
     ];
     let start = enter.map(String::from).into_iter().chain(command.iter().map(|word| moved(word)));
-    fields.insert("start".to_owned(), start.into_iter().collect::<Vec<_>>().into());
+    fields.insert("start".to_owned(), start.collect::<Vec<_>>().into());
     let mut environment: Table = dockerfile
         .environment
         .iter()

@@ -174,10 +174,9 @@ fn services_of(
         services.iter().flat_map(|service| service.awaited_jobs.clone()).collect();
     let mut users: BTreeMap<String, usize> = BTreeMap::new();
     for service in &services {
-        service
-            .volume_sources
-            .iter()
-            .for_each(|(source, _)| *users.entry(source.clone()).or_default() += service.replicas);
+        for (source, _) in &service.volume_sources {
+            *users.entry(source.clone()).or_default() += service.replicas;
+        }
     }
     for service in &mut services {
         service.is_job |= awaited.contains(&service.name);
@@ -288,23 +287,17 @@ fn choose_clients(roles: &mut [Role], notes: &mut Vec<String>) -> Option<&'stati
 }
 
 fn client_of(protocol: Option<&str>, roles: &[Role], is_service: bool) -> String {
-    match protocol {
-        _ if is_service => {
-            let front = roles.iter().find(|role| role.fields.contains_key("clients"));
-            let example = front.and_then(|role| {
-                Some(format!("# API_URL = \"http://{}:{}\"\n", role.name, role.number("port")?))
-            });
-            TESTS_TEMPLATE.to_owned() + &example.unwrap_or_default()
+    let front = roles.iter().find(|role| role.fields.contains_key("clients"));
+    let address = front.and_then(|role| Some((&role.name, role.number("port")?)));
+    match (protocol, address) {
+        (_, Some((host, port))) if is_service => {
+            format!("{TESTS_TEMPLATE}# API_URL = \"http://{host}:{port}\"\n")
         }
-        Some(name) => format!("client = \"{name}\"\n"),
-        None if roles
-            .iter()
-            .any(|role| role.fields.contains_key("clients") && role.number("port").is_some()) =>
-        {
-            format!("\n{CLIENT_TEMPLATE}")
-        }
-        None => "# A `client` needs a role with a `port`. Without one, give a command as the \
-                 workload (docs/services.md).\n"
+        _ if is_service => TESTS_TEMPLATE.to_owned(),
+        (Some(name), _) => format!("client = \"{name}\"\n"),
+        (None, Some(_)) => format!("\n{CLIENT_TEMPLATE}"),
+        (None, None) => "# A `client` needs a role with a `port`. Without one, give a command as \
+                         the workload (docs/services.md).\n"
             .to_owned(),
     }
 }
@@ -366,9 +359,12 @@ impl Role {
         }
         let nodes =
             self.number("count").map_or("1 node".to_owned(), |count| format!("{count} nodes"));
-        let port = if self.fields.contains_key("clients") { self.number("port") } else { None };
-        let clients =
-            port.map(|port| format!("; clients connect to port {port}")).unwrap_or_default();
+        let clients = match self.number("port") {
+            Some(port) if self.fields.contains_key("clients") => {
+                format!("; clients connect to port {port}")
+            }
+            _ => String::new(),
+        };
         format!("role {}: {nodes}, from {}{clients}", self.name, services.join(", "))
     }
 }

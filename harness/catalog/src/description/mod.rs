@@ -29,94 +29,75 @@ pub use self::roles::{Member, Role};
 pub use self::states::NamedState;
 pub use self::variables::{OPERATION_VARIABLES, Variables};
 use labrys_checker::is_path;
+use labrys_config::files::parse_toml;
 use labrys_config::{ConfigError, TestOptions};
 use labrys_workloads::WORKLOADS;
 
 /// A system under test. In command lines and files, `{name}` is a variable; see [`Variables`].
-#[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct Description {
     /// A one-line summary.
-    #[serde(default)]
     pub summary: String,
     /// The command that installs the system's programs, shown in error messages.
     pub install: Option<String>,
     /// The command that starts a node; required unless there is an `image`. Signals go to this
     /// process, so it must not be a wrapper shell. With an image, it replaces the image's command,
     /// and so follows the entrypoint.
-    #[serde(default)]
     pub start: Vec<String>,
     /// The container image that a node runs, in place of an installed program: a name, or an
     /// archive relative to the description.
     pub image: Option<String>,
     /// Settings for the image.
-    #[serde(default)]
     pub container: ContainerOptions,
     /// Names that resolve to a node's address, for nodes and clients.
-    #[serde(default)]
     pub host_names: Vec<String>,
     /// In the description of a role, its [`Role::variables`].
     #[serde(skip)]
     pub member_variables: BTreeMap<String, Vec<String>>,
     /// Other programs that must be installed.
-    #[serde(default)]
     pub needs: Vec<String>,
     /// Directories with programs that are not in `PATH`.
-    #[serde(default)]
     pub program_directories: Vec<PathBuf>,
     /// Additional environment variables of a node.
-    #[serde(default)]
     pub environment: BTreeMap<String, String>,
     /// Options and environment variables whose values must not appear in the files and output of a
     /// run.
-    #[serde(default)]
     pub secrets: Vec<String>,
     /// The client port. It is required, except for a role without clients.
-    #[serde(default)]
     pub port: u16,
     /// The kinds of nodes, if they differ. The roles then fix the number of nodes.
-    #[serde(default)]
     pub roles: BTreeMap<String, Role>,
     /// Commands that run once and must succeed, such as migrations. A job has the fields of a role
     /// that concern its command. It runs once the roles of a lower `order` are up, and before the
     /// others start.
-    #[serde(default)]
     pub jobs: BTreeMap<String, Role>,
     /// When a node that exits by itself is started again. Such an exit is not a violation while a
     /// fault explains it.
-    #[serde(default)]
     pub restart: RestartPolicy,
     /// The clients: a built-in protocol, or the command of a program.
-    #[serde(default)]
     pub client: ClientKind,
     /// The command of a client program for the workloads that the built-in `client` does not
     /// support.
     pub other_client: Option<Vec<String>>,
     /// The functions of the workloads that the clients do not implement, such as `cas`. Runs leave
     /// them out.
-    #[serde(default)]
     pub lacks: Vec<String>,
     /// Requirements for pip, such as the client's driver. `labrys system install` provides them.
-    #[serde(default)]
     pub python_packages: Vec<String>,
     /// The workloads that the clients support: names, or files relative to the description.
     #[serde(default = "register_only")]
     pub workloads: Vec<String>,
     /// For each workload, the model to check against, if the system promises something other than
     /// the workload's default model.
-    #[serde(default)]
     pub models: BTreeMap<String, String>,
     /// Files to write to the node's directory before its first start, by name.
-    #[serde(default)]
     pub files: BTreeMap<String, String>,
     /// Commands to run on each node before its first start.
-    #[serde(default)]
     pub prepare: Vec<Vec<String>>,
     /// Commands to run on the first node, once all nodes have been started and accept connections.
-    #[serde(default)]
     pub form_cluster: Vec<Vec<String>>,
     /// Whether each node is prepared and started only after the previous one is up.
-    #[serde(default)]
     pub one_by_one: bool,
     /// A command, or requests, that succeed when a node is ready for clients. Without this, a node
     /// is ready once a client can read through it.
@@ -128,22 +109,18 @@ pub struct Description {
     /// nodes. At the end of a run, all nodes of a group must come to print the same.
     pub digest: Option<Vec<String>>,
     /// Options of the system, for `--option NAME=VALUE`.
-    #[serde(default)]
     pub options: BTreeMap<String, SystemOption>,
     /// The argument for an option that is not in `options`, with the variables `{name}` and
     /// `{value}`. Without it, such options are rejected.
     pub other_options: Option<String>,
     /// Variables that join one string per node.
-    #[serde(default)]
     pub lists: BTreeMap<String, List>,
     /// Variables that expand to several arguments.
-    #[serde(default)]
     pub words: BTreeMap<String, Vec<String>>,
     /// Arguments that make a node take its clock from the file `{clock-file}`. They are added in
     /// runs with clock faults, which then do not need libfaketime.
     pub clock_arguments: Option<Vec<String>>,
     /// Meaning of the exit codes.
-    #[serde(default)]
     pub exits: Exits,
     /// Commands for application and membership faults.
     #[schemars(with = "Option<Commands>")]
@@ -155,18 +132,14 @@ pub struct Description {
     /// `--consistency` is given. That option accepts only these levels and their session and
     /// real-time variants. The list may also contain session guarantees, from which the `sessions`
     /// workload picks.
-    #[serde(default)]
     pub consistency: Vec<String>,
     /// Fault families that default runs may use, besides those that every system must tolerate.
-    #[serde(default)]
     pub faults: Vec<Family>,
     /// Whether the system's promises hold only with correct wall clocks. Otherwise default runs in
     /// the simulator step those clocks.
-    #[serde(default)]
     pub relies_on_clocks: bool,
     /// Whether the cluster makes progress while one node can send but not receive. Default runs
     /// then include `--inbound-cut`.
-    #[serde(default)]
     pub tolerates_inbound_cuts: bool,
     /// Command that prints the system's version, for reports. It runs on this machine; the only
     /// variable is `{program}`.
@@ -178,14 +151,11 @@ pub struct Description {
     /// image too.
     pub upgrade_to: Option<String>,
     /// Patterns that say which lines in the nodes' logs are violations.
-    #[serde(default)]
     pub logs: LogPatterns,
     /// States that a good test reaches, by name. Runs list the missed ones, and faults can wait for
     /// them.
-    #[serde(default)]
     pub states: BTreeMap<String, NamedState>,
     /// This system's defaults for the options of `labrys test`.
-    #[serde(default)]
     pub defaults: TestOptions,
 }
 
@@ -222,7 +192,7 @@ pub enum ClientKind {
     None,
 }
 
-impl schemars::JsonSchema for ClientKind {
+impl JsonSchema for ClientKind {
     fn schema_name() -> std::borrow::Cow<'static, str> {
         "ClientKind".into()
     }
@@ -408,14 +378,10 @@ impl Description {
         path: &Path,
         shipped: &BTreeMap<&str, &str>,
     ) -> Result<Description, ConfigError> {
-        let mut description: Description = toml::from_str(text).map_err(|source| {
-            ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) }
-        })?;
+        let mut description: Description = parse_toml(text, path)?;
         description
             .complete_roles(shipped)
-            .map_err(|problem| ConfigError::System { path: path.to_owned(), problem })?;
-        description
-            .check()
+            .and_then(|()| description.check())
             .map_err(|problem| ConfigError::System { path: path.to_owned(), problem })?;
         description.defaults.nodes = description.node_count().or(description.defaults.nodes);
         Ok(description)
@@ -425,20 +391,20 @@ impl Description {
     /// nodes run images.
     pub fn program(&self) -> &str {
         let programs = self.programs();
-        let common = programs
-            .iter()
-            .find(|program| self.start.first().is_some_and(|first| first == *program));
-        common.or(programs.first()).copied().unwrap_or_default()
+        match self.start.first() {
+            Some(common) if programs.contains(&common.as_str()) => common,
+            _ => programs.first().copied().unwrap_or_default(),
+        }
     }
 
     /// Returns the program of each role that does not run an image.
     pub(super) fn programs(&self) -> Vec<&str> {
-        let roles = self.roles.values().filter(|role| role.image.is_none());
-        let mut lines: Vec<_> =
-            roles.map(|role| role.start.as_ref().unwrap_or(&self.start)).collect();
         if self.image.is_some() {
             return Vec::new();
         }
+        let roles = self.roles.values().filter(|role| role.image.is_none());
+        let mut lines: Vec<_> =
+            roles.map(|role| role.start.as_ref().unwrap_or(&self.start)).collect();
         if self.roles.is_empty() {
             lines.push(&self.start);
         }
@@ -558,13 +524,13 @@ impl Description {
             .shared
             .values()
             .try_for_each(|name| labrys_sanitize::fs::check_name(name))?;
-        let known = Variables::names_of(self);
+        let mut known = Variables::names_of(self);
         let ContainerOptions { entrypoint, volumes, mounts, .. } = &self.container;
-        let mut of_container = entrypoint.iter().flatten().chain(volumes).chain(mounts.values());
-        of_container.try_for_each(|word| check_variables("container", word, &known))?;
-        self.start.iter().try_for_each(|word| check_variables("start", word, &known))?;
-        self.host_names.iter().try_for_each(|name| check_variables("host-names", name, &known))?;
-        self.logs.files.iter().try_for_each(|file| check_variables("logs.files", file, &known))?;
+        let of_container = entrypoint.iter().flatten().chain(volumes).chain(mounts.values());
+        check_variables("container", of_container, &known)?;
+        check_variables("start", &self.start, &known)?;
+        check_variables("host-names", &self.host_names, &known)?;
+        check_variables("logs.files", &self.logs.files, &known)?;
         self.check_requests(&known)?;
         for (name, value) in &self.environment {
             Variables::check_spelling(value, &known)
@@ -587,21 +553,18 @@ impl Description {
             if line.is_empty() {
                 return Err(format!("`{field}`: a command has no program"));
             }
-            line.iter().try_for_each(|word| check_variables(field, word, &known))?;
+            check_variables(field, line, &known)?;
         }
         let ClientKind::Protocol { settings, .. } = &self.client else { return Ok(()) };
-        let known: BTreeSet<String> =
-            known.into_iter().chain(OPERATION_VARIABLES.map(str::to_owned)).collect();
-        strings_in(settings)
-            .into_iter()
-            .try_for_each(|text| check_variables("client", text, &known))
+        known.extend(OPERATION_VARIABLES.map(str::to_owned));
+        check_variables("client", strings_in(settings), &known)
     }
 
     fn check_requests(&self, known: &BTreeSet<String>) -> Result<(), String> {
         for (field, question) in [("ready", &self.ready), ("leads", &self.leads)] {
             let Some(Question::Requests(requests)) = question else { continue };
             for request in requests {
-                check_variables(field, &request.send, known)?;
+                check_variables(field, [&request.send], known)?;
                 regex::bytes::Regex::new(&request.expect)
                     .map_err(|error| format!("`{field}`: {error}"))?;
             }
@@ -627,7 +590,8 @@ impl Description {
     /// Returns whether nodes use files from the description's directory, which must then be
     /// uploaded to remote machines.
     pub fn needs_description_directory(&self) -> bool {
-        self.of_each_role().iter().any(Description::uses_own_files)
+        let roles = self.of_each_role();
+        roles.iter().any(|role| is_among_files(role.program()) || role.mentions("{system}"))
     }
 
     /// Returns whether any node keeps files in `{data}`.
@@ -642,11 +606,6 @@ impl Description {
         };
         self.faults.iter().any(|family| matches!(family, Family::Disk | Family::PowerCut))
             || self.of_each_role().iter().any(names_it)
-    }
-
-    fn uses_own_files(&self) -> bool {
-        let is_relative_path = self.program().contains('/') && !self.program().starts_with('/');
-        is_relative_path || self.mentions("{system}")
     }
 
     /// Returns whether anything that runs on a node has this variable.
@@ -674,22 +633,36 @@ impl Description {
     }
 }
 
-fn check_variables(field: &str, text: &str, known: &BTreeSet<String>) -> Result<(), String> {
-    let Some(unknown) = Variables::unknown_in(text, known) else { return Ok(()) };
-    let known = known.iter().cloned().collect::<Vec<_>>().join(", ");
-    Err(format!(
-        "`{field}`: unknown variable `{{{unknown}}}` in `{text}`. Known: {known}. To keep the \
-         braces, double them"
-    ))
+/// Refuses an unknown variable in the `texts` of a field.
+fn check_variables<'a>(
+    field: &str,
+    texts: impl IntoIterator<Item = &'a String>,
+    known: &BTreeSet<String>,
+) -> Result<(), String> {
+    for text in texts {
+        if let Some(unknown) = Variables::unknown_in(text, known) {
+            let known = known.iter().cloned().collect::<Vec<_>>().join(", ");
+            return Err(format!(
+                "`{field}`: unknown variable `{{{unknown}}}` in `{text}`. Known: {known}. To keep \
+                 the braces, double them"
+            ));
+        }
+    }
+    Ok(())
 }
 
-fn strings_in(value: &toml::Value) -> Vec<&str> {
+fn strings_in(value: &toml::Value) -> Vec<&String> {
     match value {
-        toml::Value::String(text) => vec![text.as_str()],
+        toml::Value::String(text) => vec![text],
         toml::Value::Array(items) => items.iter().flat_map(strings_in).collect(),
         toml::Value::Table(fields) => fields.values().flat_map(strings_in).collect(),
         _ => Vec::new(),
     }
+}
+
+/// Returns whether a program lies beside the description.
+pub(crate) fn is_among_files(name: &str) -> bool {
+    name.contains('/') && !name.starts_with('/')
 }
 
 /// Returns the given options, with defaults for the rest.
@@ -713,112 +686,4 @@ pub fn all_options(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const SMALLEST: &str =
-        "summary = 'a'\nport = 1\nclient = 'x'\nstart = ['db', '--name={node}']\n";
-
-    fn problem(text: &str) -> String {
-        Description::parse(text, Path::new("s.toml")).expect_err("refused").to_string()
-    }
-
-    #[test]
-    fn a_minimal_description_parses_and_mistakes_are_rejected() {
-        let smallest = Description::parse(SMALLEST, Path::new("s.toml")).expect("enough");
-        assert_eq!(
-            (smallest.program(), &smallest.workloads[..]),
-            ("db", &["register".to_owned()][..])
-        );
-        assert!(problem(&format!("{SMALLEST}prot = 1")).contains("unknown field `prot`"));
-        let typing_error = problem(&SMALLEST.replace("{node}", "{nod}"));
-        assert!(
-            typing_error.starts_with("s.toml: `start`: unknown variable `{nod}`"),
-            "{typing_error}"
-        );
-        assert!(
-            problem(&format!("{SMALLEST}prepare = [[]]"))
-                .contains("`prepare`: a command has no program")
-        );
-        assert!(
-            problem(&format!("{SMALLEST}exits.removed = ' '")).contains("`exits.removed` is empty")
-        );
-        let unknown_level = problem(&format!("{SMALLEST}consistency = ['serializable', 'chaos']"));
-        assert!(unknown_level.contains("unknown isolation level `chaos`"), "{unknown_level}");
-        let unknown_command =
-            problem(&format!("{SMALLEST}[commands.orders]\nflush = ['db-ctl', 'flush']"));
-        assert!(
-            unknown_command.contains("`commands`: unknown field `orders`"),
-            "{unknown_command}"
-        );
-    }
-
-    #[test]
-    fn the_description_directory_is_needed_only_if_a_command_uses_it() {
-        let needs = |from: &str, to: &str| {
-            let text = SMALLEST.replace(from, to);
-            Description::parse(&text, Path::new("s.toml"))
-                .expect("valid")
-                .needs_description_directory()
-        };
-        assert!(!needs("", "") && !needs("'db'", "'/usr/bin/db'"));
-        assert!(needs("'db'", "'./db'") && needs("{node}", "{system}/conf"));
-        assert!(!needs("'x'", "['sh', '{system}/client.sh']"), "clients are on this machine");
-    }
-
-    #[test]
-    fn a_client_is_a_protocol_with_or_without_settings_or_a_program() {
-        let client = |written: &str| {
-            let text = SMALLEST.replace("'x'", written);
-            Description::parse(&text, Path::new("s.toml")).map(|description| description.client)
-        };
-        let protocol = |settings: &str| ClientKind::Protocol {
-            name: "x".to_owned(),
-            settings: toml::Value::Table(settings.parse().expect("a table")),
-        };
-        assert_eq!(client("'x'").expect("a name"), protocol(""));
-        assert_eq!(
-            client("{ x = { get = '{node}/{key}' } }").expect("a table"),
-            protocol("get = '{node}/{key}'")
-        );
-        assert_eq!(client("['x']").expect("a command"), ClientKind::Program(vec!["x".to_owned()]));
-        for (wrong, expected) in [
-            ("{ x = {}, y = {} }", "`client` needs the settings of one protocol"),
-            ("1", "the name of a protocol, its name with settings, or a command"),
-            ("{ x = { get = ['{id}'] } }", "`client`: unknown variable `{id}` in `{id}`. Known: "),
-        ] {
-            let problem = client(wrong).expect_err(wrong).to_string();
-            assert!(problem.contains(expected), "{wrong}: {problem}");
-        }
-    }
-
-    #[test]
-    fn the_failover_time_can_depend_on_an_option() {
-        let options = "[options.timeout]\nhelp = 'x'\ndefault = '300'";
-        let of = |time: &str| {
-            let text = format!("{SMALLEST}failover-time = '{time}'\n{options}");
-            Description::parse(&text, Path::new("s.toml"))
-        };
-        let description = of("{timeout}ms").expect("a duration");
-        assert_eq!(description.failover(&[]), Some(Duration::from_millis(300)));
-        assert_eq!(
-            description.failover(&["timeout=2000".to_owned()]),
-            Some(Duration::from_secs(2))
-        );
-        let problem = of("{time}ms").expect_err("no such option").to_string();
-        assert!(problem.contains("`failover-time`: `{time}ms` is not a duration"), "{problem}");
-    }
-
-    #[test]
-    fn exit_codes_without_a_meaning_are_crashes_unless_the_disk_failed() {
-        let exits: Exits =
-            toml::from_str("environment = { 3 = 'no port' }\nordered = [14]").expect("exits");
-        assert_eq!(
-            (exits.environment_cause(3), exits.environment_cause(4)),
-            (Some("no port"), None)
-        );
-        assert!(exits.allows_disk_exit(1));
-        let exits = Exits { disk: Some(vec![6]), ..exits };
-        assert!(exits.allows_disk_exit(6) && !exits.allows_disk_exit(1));
-    }
-}
+mod tests;

@@ -100,13 +100,11 @@ impl Description {
                 [(name.clone(), "{address}:{port}"), (format!("{name}-address"), "{address}")]
             {
                 if !taken.contains(&variable) && !role.variables.contains_key(&variable) {
-                    let each = each.to_owned();
-                    let role = Some(name.clone());
                     self.lists.insert(
                         variable,
                         List {
-                            each,
-                            role,
+                            each: each.to_owned(),
+                            role: Some(name.clone()),
                             separator: comma(),
                             only_others: false,
                             only_group: false,
@@ -192,24 +190,21 @@ impl Description {
             for group_number in 1..=role.groups {
                 let group =
                     if role.groups == 1 { name.clone() } else { format!("{name}-{group_number}") };
-                let order = role.order;
-                let serves_clients = role.clients || !has_frontend;
                 let member = Member {
                     role: name.clone(),
                     group,
                     group_number,
-                    order,
-                    serves_clients,
+                    order: role.order,
+                    serves_clients: role.clients || !has_frontend,
                     description: self.of_role(role),
                 };
                 members.extend(std::iter::repeat_n(member, role.count));
             }
         }
         members.shared_sort_by_key(|member| member.order);
-        let (role, group) = Default::default();
         let plain = Member {
-            role,
-            group,
+            role: String::new(),
+            group: String::new(),
             group_number: 1,
             order: 0,
             serves_clients: true,
@@ -241,8 +236,7 @@ impl Description {
 
     /// Returns this description with the fields of `role` in place of the common ones.
     pub fn of_role(&self, role: &Role) -> Description {
-        let Role { start, port, ready, leads, digest, prepare, files, environment, .. } =
-            role.clone();
+        let role = role.clone();
         let mut description = Description { roles: BTreeMap::new(), ..self.clone() };
         if role.system.is_some() {
             // The top-level fields describe the user's own programs, so a built-in system does not
@@ -253,18 +247,18 @@ impl Description {
             description.options.values_mut().for_each(|option| option.arguments.clear());
         }
         description.restart = role.restart.unwrap_or(description.restart);
-        description.start = start.unwrap_or(description.start);
-        description.image = role.image.clone().or(description.image);
-        description.container = role.container.clone().unwrap_or(description.container);
-        description.host_names = role.host_names.clone().unwrap_or(description.host_names);
-        description.member_variables = role.variables.clone();
-        description.port = port.unwrap_or(description.port);
-        description.ready = ready.or(description.ready);
-        description.leads = leads.or(description.leads);
-        description.digest = digest.or(description.digest);
-        description.prepare = prepare.unwrap_or(description.prepare);
-        description.files.extend(files);
-        description.environment.extend(environment);
+        description.start = role.start.unwrap_or(description.start);
+        description.image = role.image.or(description.image);
+        description.container = role.container.unwrap_or(description.container);
+        description.host_names = role.host_names.unwrap_or(description.host_names);
+        description.member_variables = role.variables;
+        description.port = role.port.unwrap_or(description.port);
+        description.ready = role.ready.or(description.ready);
+        description.leads = role.leads.or(description.leads);
+        description.digest = role.digest.or(description.digest);
+        description.prepare = role.prepare.unwrap_or(description.prepare);
+        description.files.extend(role.files);
+        description.environment.extend(role.environment);
         description
     }
 

@@ -23,8 +23,7 @@ pub(super) fn environment(description: &Description) -> Option<PathBuf> {
 /// so that a run requires the environment to be installed. Does nothing unless the client is a
 /// program and the description lists packages.
 pub(crate) fn require(description: &mut Description, name: &str) {
-    let is_program = matches!(description.client, ClientKind::Program(_));
-    if !is_program {
+    if !matches!(description.client, ClientKind::Program(_)) {
         return;
     }
     let Some(environment) = environment(description) else { return };

@@ -5,6 +5,7 @@ mod drivers;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use labrys_config::files::read_input;
 use labrys_config::{ConfigError, NO_SYSTEM, NO_WORKLOAD, invalid};
 use labrys_seed::Seed;
 use labrys_simulator::places::real_path;
@@ -176,8 +177,7 @@ fn find_unversioned(name: &str) -> Result<System, ConfigError> {
         return Err(unknown(name));
     }
     let path = if given.is_dir() { given.join(DESCRIPTION) } else { given.to_owned() };
-    let text = std::fs::read_to_string(&path)
-        .map_err(|source| ConfigError::Unreadable { path: path.clone(), source })?;
+    let text = read_input(&path)?;
     let directory =
         path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let absolute = std::path::absolute(directory)

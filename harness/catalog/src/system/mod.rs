@@ -10,7 +10,9 @@ use std::sync::Arc;
 use anyhow::Result;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::{ModelId, is_path};
-use labrys_config::{ClockControl, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, TestbedKind};
+use labrys_config::{
+    ClockControl, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, TestbedKind, invalid,
+};
 use labrys_faults::types::{Family, Fault};
 use labrys_host::NodeCommandName;
 use labrys_testbed::image;
@@ -60,9 +62,9 @@ impl System {
             return Ok(self.clone());
         }
         std::fs::create_dir_all(directory)?;
-        self.files
-            .iter()
-            .try_for_each(|(name, content)| std::fs::write(directory.join(name), content))?;
+        for (name, content) in &self.files {
+            std::fs::write(directory.join(name), content)?;
+        }
         Ok(System { directory: std::path::absolute(directory)?, ..self.clone() })
     }
 
@@ -114,7 +116,6 @@ impl System {
 
     /// Rejects a configuration that this system does not support.
     pub fn check(&self, config: &TestConfig) -> Result<(), ConfigError> {
-        let invalid = |option, problem| ConfigError::Invalid { option, problem };
         for option in &config.option {
             let (name, value) = option.split_once('=').unwrap_or_default();
             self.description
@@ -134,20 +135,20 @@ impl System {
         if config.testbed == TestbedKind::Ssh && self.description.is_local() {
             let problem = "`image`, `host-names`, `jobs` and `{shared}` work only on this \
                 machine. Remove the option";
-            return Err(invalid("--testbed", problem.to_owned()));
+            return Err(invalid("--testbed", problem));
         }
         // A process that evades the node's pause could swap a file for a link while `cp` runs, and
         // so reach this machine's files.
         if !self.description.images().is_empty() && config.copies_data()? {
             let problem = "`restart-stale` is not safe for an image, whose files it would copy \
                 from outside. Use `restart-empty`";
-            return Err(invalid("--nemesis", problem.to_owned()));
+            return Err(invalid("--nemesis", problem));
         }
         let has_versions = self.description.upgrade_to.is_some() || self.program.is_some();
         if config.has_upgrades()? && !(has_versions && config.capabilities().is_local) {
             let problem = "an upgrade needs two versions on this machine. Use --system \
                 NAME@VERSION, or add `upgrade-to` to the description";
-            return Err(invalid("--nemesis", problem.to_owned()));
+            return Err(invalid("--nemesis", problem));
         }
         config.check_target_names(&self.description.groups(&config.node_names()))?;
         self.check_workload(&config.workload).map_err(|problem| invalid("--workload", problem))?;
@@ -178,7 +179,7 @@ impl System {
         }
         if !self.has_role_of_store() {
             let problem = format!("no node of `{}` runs {}", self.name, reference_store::NAME);
-            return Err(ConfigError::Invalid { option: "--defect", problem });
+            return Err(invalid("--defect", problem));
         }
         reference_store::check_defects_for_other_api(config)
     }
@@ -213,29 +214,27 @@ impl System {
     /// Refuses a fault whose command neither the description nor the campaign defines. Otherwise
     /// the nemesis would run another standard command in its place.
     fn check_commands(&self, config: &TestConfig) -> Result<(), ConfigError> {
-        let invalid = |option, problem| Err(ConfigError::Invalid { option, problem });
-        let defined = self.standard_commands(config);
-        let mut missing = NodeCommandName::STANDARD.to_vec();
-        missing.retain(|name| !defined.contains(name));
         for kind in config.fault_kinds()? {
             let has_own =
                 kind.family() == Some(Family::Application) && !config.commands.0.is_empty();
             if !(has_own || self.has_commands_for(kind.family())) {
-                return invalid(
-                    "--nemesis",
-                    format!("`{}` has no `commands` for `{kind}` in its description", self.name),
-                );
+                let problem =
+                    format!("`{}` has no `commands` for `{kind}` in its description", self.name);
+                return Err(invalid("--nemesis", problem));
             }
         }
+        let defined = self.standard_commands(config);
         for timed in &config.faults.0 {
             if let Fault::Application { command, .. } = &timed.fault
-                && missing.contains(command)
+                && NodeCommandName::STANDARD.contains(command)
+                && !defined.contains(command)
             {
-                let fix = "Add it to `commands.by-name` in its description";
-                return invalid(
-                    "--faults",
-                    format!("`{}` has no command `{command}`. {fix}", self.name),
+                let problem = format!(
+                    "`{}` has no command `{command}`. Add it to `commands.by-name` in its \
+                     description",
+                    self.name
                 );
+                return Err(invalid("--faults", problem));
             }
         }
         Ok(())

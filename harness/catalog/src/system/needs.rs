@@ -10,7 +10,7 @@ use regex::Regex;
 
 use super::upload::MODULES;
 use super::{System, find, find_program, is_our_own};
-use crate::description::{ClientKind, Member};
+use crate::description::{ClientKind, Member, is_among_files};
 
 impl System {
     /// Returns the local path of the nodes' program if it is uploaded, and otherwise its name.
@@ -143,11 +143,6 @@ impl System {
 
 fn client_port(member: &Member) -> Option<u16> {
     (member.serves_clients && member.description.port != 0).then_some(member.description.port)
-}
-
-/// Returns whether a program lies beside the description.
-fn is_among_files(name: &str) -> bool {
-    name.contains('/') && !name.starts_with('/')
 }
 
 /// Returns the ports that follow a node's own address in `texts`. `port` is the value of `{port}`.

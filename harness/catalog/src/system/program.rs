@@ -21,15 +21,13 @@ pub fn is_our_own(program: &str) -> bool {
 /// value of `LABRYS_NAME_BINARY`. Otherwise searches next to this executable if it is our own, in
 /// `program-directories`, and in `PATH`. The path is empty if all nodes run images.
 pub fn find_program(system: &System) -> Result<PathBuf> {
-    let description = &system.description;
-    if description.program().is_empty() {
+    let name = system.description.program();
+    if name.is_empty() {
         return Ok(PathBuf::new());
     }
-    let variable = format!("{}_BINARY", description.program().to_uppercase().replace('-', "_"));
-    let of_variable =
-        if is_our_own(description.program()) { std::env::var_os(variable) } else { None };
-    let named = system.program.clone().or(of_variable.map(PathBuf::from));
-    find(system, description.program(), named)
+    let variable = format!("{}_BINARY", name.to_uppercase().replace('-', "_"));
+    let of_variable = if is_our_own(name) { std::env::var_os(variable) } else { None };
+    find(system, name, system.program.clone().or(of_variable.map(PathBuf::from)))
 }
 
 /// Returns the path of the program that an upgrade switches to. It is empty if that is an image.
@@ -96,13 +94,11 @@ pub fn find(system: &System, name: &str, named: Option<PathBuf>) -> Result<PathB
         .find(|candidate| candidate.is_file())
         .and_then(|candidate| std::path::absolute(candidate).ok());
     found.ok_or_else(|| {
-        let fix = description.install.as_ref().map_or_else(
-            || {
-                "Install it, or add its directory to `program-directories` in the description"
-                    .to_owned()
-            },
-            |install| format!("Install it: {install}"),
-        );
+        let fix = match &description.install {
+            Some(install) => format!("Install it: {install}"),
+            None => "Install it, or add its directory to `program-directories` in the description"
+                .to_owned(),
+        };
         not_found(name, &candidates, &fix)
     })
 }

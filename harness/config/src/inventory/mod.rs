@@ -121,7 +121,7 @@ impl<'de> Deserialize<'de> for Inventory {
 }
 
 fn machines_schema(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
-    let addresses = generator.subschema_for::<std::collections::BTreeMap<String, String>>();
+    let addresses = generator.subschema_for::<BTreeMap<String, String>>();
     schemars::json_schema!({ "anyOf": [generator.subschema_for::<Vec<Machine>>(), addresses] })
 }
 
@@ -150,7 +150,7 @@ impl Inventory {
     /// Reads a `hosts.toml`. Relative paths are resolved against its directory, and `~` is
     /// expanded.
     pub fn read(path: &Path) -> Result<Inventory, String> {
-        let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+        let named = |error: &dyn fmt::Display| format!("{}: {error}", path.display());
         let text = std::fs::read_to_string(path).map_err(|error| named(&error))?;
         let mut inventory: Inventory = toml::from_str(&text).map_err(|error| named(&error))?;
         inventory.check().map_err(|problem| named(&problem))?;
@@ -313,16 +313,15 @@ impl Machine {
     /// Returns the IP address, resolving a host name if necessary.
     pub fn ip_address(&self) -> Result<IpAddr, String> {
         let host = self.host();
-        // An IP address is parsed without a lookup.
-        let found = (host, 0).to_socket_addrs().map_err(|error| error.to_string());
-        let first =
-            found.and_then(|mut found| found.next().ok_or_else(|| "no address found".to_owned()));
-        first.map(|address| address.ip()).map_err(|error| {
+        let unresolved = |error: &dyn fmt::Display| {
             format!(
                 "{}: cannot resolve `{host}`: {error}. Set its IP address in hosts.toml",
                 self.name
             )
-        })
+        };
+        // An IP address is parsed without a lookup.
+        let mut found = (host, 0).to_socket_addrs().map_err(|error| unresolved(&error))?;
+        Ok(found.next().ok_or_else(|| unresolved(&"no address found"))?.ip())
     }
 
     /// Returns the address without the port.

@@ -22,8 +22,7 @@ impl TestConfig {
     pub fn to_campaign(&self, comment: &str, resolve: Resolve) -> String {
         let mut options = self.essential_options(resolve);
         options.remove("faults");
-        let mut text: String =
-            comment.lines().flat_map(comment_lines).map(|line| format!("{line}\n")).collect();
+        let mut text: String = comment.lines().map(wrapped_comment).collect();
         for (name, value) in &options {
             let _ = writeln!(text, "{name} = {value}");
         }
@@ -66,24 +65,22 @@ impl TestConfig {
 
 fn inline(fault: &TimedFault) -> String {
     let mut line = String::new();
-    if let Err(error) = fault.serialize(toml::ser::ValueSerializer::new(&mut line)) {
-        unreachable!("a fault is always TOML: {error}");
-    }
+    fault.serialize(toml::ser::ValueSerializer::new(&mut line)).expect("a fault is always TOML");
     line
 }
 
 /// Wraps a line of text into TOML comment lines.
-fn comment_lines(text: &str) -> Vec<String> {
-    let mut lines = vec!["#".to_owned()];
+fn wrapped_comment(text: &str) -> String {
+    let mut comment = "#".to_owned();
+    let mut used = 1;
     for word in text.split_whitespace() {
-        let used = lines.last().map_or(0, |line| line.chars().count());
-        if used > 1 && used + word.chars().count() >= LINE_CHARS {
-            lines.push("#".to_owned());
+        let length = word.chars().count();
+        if used > 1 && used + length >= LINE_CHARS {
+            comment += "\n#";
+            used = 1;
         }
-        if let Some(line) = lines.last_mut() {
-            line.push(' ');
-            line.push_str(word);
-        }
+        comment += &format!(" {word}");
+        used += 1 + length;
     }
-    lines
+    comment + "\n"
 }

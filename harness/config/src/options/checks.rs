@@ -33,36 +33,41 @@ impl TestConfig {
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
         labrys_sanitize::fs::check_name(&self.name)
             .map_err(|problem| invalid("--name", problem))?;
-        check((1..=MAX_NODES).contains(&self.nodes), "--nodes", || {
-            format!("{} is not between 1 and {MAX_NODES}", self.nodes)
-        })?;
-        check(self.seed.0 <= MAX_TOML_SEED, "--seed", || {
+        check(
+            (1..=MAX_NODES).contains(&self.nodes),
+            "--nodes",
+            format!("{} is not between 1 and {MAX_NODES}", self.nodes),
+        )?;
+        check(
+            self.seed.0 <= MAX_TOML_SEED,
+            "--seed",
             format!(
                 "{} is too large. Use at most {MAX_TOML_SEED}, the largest TOML integer",
                 self.seed
-            )
-        })?;
-        check(self.date.is_empty() || self.date().is_some(), "date", || {
+            ),
+        )?;
+        check(
+            self.date.is_empty() || self.date().is_some(),
+            "date",
             format!(
                 "`{}` is not a time between 1971 and 2200, such as 2027-01-01T00:00:00Z",
                 self.date
-            )
-        })?;
+            ),
+        )?;
         self.check_clients()?;
         self.check_durations()?;
         self.check_hosts()?;
         self.check_out()?;
-        let malformed = self.option.iter().find(|option| !option.contains('='));
-        check(malformed.is_none(), "--option", || {
-            format!("`{}` is not NAME=VALUE", malformed.map_or("", String::as_str))
-        })?;
+        for option in &self.option {
+            check(option.contains('='), "--option", format!("`{option}` is not NAME=VALUE"))?;
+        }
         self.check_clock_by()?;
         self.check_faults()?;
         self.check_sweep()?;
         check(
             self.workload != NO_WORKLOAD || self.has_command() || self.has_faults()?,
             "--workload",
-            || "a run without clients needs faults. Add --nemesis".to_owned(),
+            "a run without clients needs faults. Add --nemesis",
         )?;
         self.check_disk()?;
         self.kind_intervals()?;
@@ -76,48 +81,53 @@ impl TestConfig {
         if !is_path(&self.workload) {
             one_of("--workload", &self.workload, &workloads)?;
         }
-        check(!self.has_command() || self.workload == NO_WORKLOAD, "--workload", || {
-            "the command is the workload. Remove one of them".to_owned()
-        })?;
-        check(!self.has_command() || !self.has_machines(), "--testbed", || {
-            "a command runs only against nodes on this machine. Remove the option".to_owned()
-        })?;
+        check(
+            !self.has_command() || self.workload == NO_WORKLOAD,
+            "--workload",
+            "the command is the workload. Remove one of them",
+        )?;
+        check(
+            !self.has_command() || !self.has_machines(),
+            "--testbed",
+            "a command runs only against nodes on this machine. Remove the option",
+        )?;
         self.check_model()?;
-        check(is_valid_consistency(&self.workload, &self.consistency), "--consistency", || {
-            let kind = if self.workload == sessions::NAME {
-                "session guarantee"
-            } else {
-                "isolation level"
-            };
-            format!("unknown {kind} `{}`. See docs/transactions.md", self.consistency)
-        })?;
-        check(self.threads() > 0, "--concurrency", || {
-            "at least one client thread is needed".to_owned()
-        })?;
-        check(self.rate.is_finite() && self.rate >= 0.0, "--rate", || {
+        let kind =
+            if self.workload == sessions::NAME { "session guarantee" } else { "isolation level" };
+        check(
+            is_valid_consistency(&self.workload, &self.consistency),
+            "--consistency",
+            format!("unknown {kind} `{}`. See docs/transactions.md", self.consistency),
+        )?;
+        check(self.threads() > 0, "--concurrency", "at least one client thread is needed")?;
+        check(
+            self.rate.is_finite() && self.rate >= 0.0,
+            "--rate",
             format!(
                 "{} is not a rate. Use a number of operations per second, or 0 for no limit",
                 self.rate
-            )
-        })?;
-        check(self.key_count > 0, "--key-count", || "at least one key is needed".to_owned())?;
-        check(self.key_count <= self.threads(), "--key-count", || {
+            ),
+        )?;
+        check(self.key_count > 0, "--key-count", "at least one key is needed")?;
+        check(
+            self.key_count <= self.threads(),
+            "--key-count",
             format!(
                 "{} keys need at least as many client threads, but --concurrency gives {}",
                 self.key_count,
                 self.threads()
-            )
-        })?;
-        check(self.ops_per_key > 0, "--ops-per-key", || {
-            "a key needs at least one operation".to_owned()
-        })
+            ),
+        )?;
+        check(self.ops_per_key > 0, "--ops-per-key", "a key needs at least one operation")
     }
 
     fn check_model(&self) -> Result<(), ConfigError> {
         let has_clients = self.workload != NO_WORKLOAD || self.has_command();
-        check(has_clients || self.model.is_empty(), "--model", || {
-            "a run without clients has no operations to check".to_owned()
-        })?;
+        check(
+            has_clients || self.model.is_empty(),
+            "--model",
+            "a run without clients has no operations to check",
+        )?;
         if self.model.is_empty() || is_path(&self.model) {
             return Ok(());
         }
@@ -131,12 +141,12 @@ impl TestConfig {
             ("--recovery-timeout", self.recovery_timeout()),
             ("--check-time-limit", self.check_time_limit),
         ] {
-            check(duration >= MIN_DURATION, option, || "must be at least 1ms".to_owned())?;
+            check(duration >= MIN_DURATION, option, "must be at least 1ms")?;
         }
         for (key, latency) in
             [("link-latency", self.link_latency), ("sync-latency", self.sync_latency)]
         {
-            check(latency <= Duration::from_secs(1), key, || "must be at most 1s".to_owned())?;
+            check(latency <= Duration::from_secs(1), key, "must be at most 1s")?;
         }
         if !self.nemesis_interval.is_zero() {
             check_interval("--nemesis-interval", self.nemesis_interval)?;
@@ -145,50 +155,66 @@ impl TestConfig {
     }
 
     fn check_out(&self) -> Result<(), ConfigError> {
-        check(self.out.to_str().is_some(), "--out", || {
-            format!("`{}` is not UTF-8. Use another directory", self.out.display())
-        })?;
+        check(
+            self.out.to_str().is_some(),
+            "--out",
+            format!("`{}` is not UTF-8. Use another directory", self.out.display()),
+        )?;
         let is_hidden = std::path::absolute(&self.out).is_ok_and(|out| out.starts_with("/dev/shm"));
-        check(self.testbed != TestbedKind::Netns || !is_hidden, "--out", || {
-            "a run has its own /dev/shm, which is deleted when it ends. Use another directory"
-                .to_owned()
-        })
+        check(
+            self.testbed != TestbedKind::Netns || !is_hidden,
+            "--out",
+            "a run has its own /dev/shm, which is deleted when it ends. Use another directory",
+        )
     }
 
     /// Checks `--hosts`, the list of machines. The `ssh` and `attached` testbeds require it, and
     /// the others reject it.
     fn check_hosts(&self) -> Result<(), ConfigError> {
         let count = self.hosts.machines.len();
-        check(count == 0 || self.has_machines(), "--hosts", || {
-            format!("machines are for --testbed ssh, not for `{}`", self.testbed)
-        })?;
-        check(count > 0 || !self.has_machines(), "--testbed", || {
-            format!("{} needs machines: add --hosts hosts.toml", self.testbed)
-        })?;
-        let with_port = self.hosts.machines.iter().find(|machine| machine.client_port().is_some());
-        check(with_port.is_none() || self.testbed == TestbedKind::Attached, "--hosts", || {
-            let address = with_port.map_or("", |machine| machine.address.as_str());
-            format!(
-                "`{address}`: remove the port. Nodes that Labrys starts use the port of their \
-                 description"
-            )
-        })?;
+        check(
+            count == 0 || self.has_machines(),
+            "--hosts",
+            format!("machines are for --testbed ssh, not for `{}`", self.testbed),
+        )?;
+        check(
+            count > 0 || !self.has_machines(),
+            "--testbed",
+            format!("{} needs machines: add --hosts hosts.toml", self.testbed),
+        )?;
+        let is_attached = self.testbed == TestbedKind::Attached;
+        for machine in &self.hosts.machines {
+            check(
+                machine.client_port().is_none() || is_attached,
+                "--hosts",
+                format!(
+                    "`{}`: remove the port. Nodes that Labrys starts use the port of their \
+                     description",
+                    machine.address
+                ),
+            )?;
+        }
         for (key, is_set) in
             [("process", self.hosts.process.is_some()), ("host", self.hosts.host.is_some())]
         {
-            check(!is_set || self.testbed == TestbedKind::Attached, "--hosts", || {
-                format!("`{key}` describes a cluster that is running. Remove it, or use --attach")
-            })?;
+            check(
+                !is_set || is_attached,
+                "--hosts",
+                format!("`{key}` describes a cluster that is running. Remove it, or use --attach"),
+            )?;
         }
         self.hosts.check().map_err(|problem| invalid("--hosts", problem))?;
-        check(count == 0 || count >= self.nodes, "--nodes", || {
-            format!("{} nodes need as many machines, but --hosts has {count}", self.nodes)
-        })
+        check(
+            count == 0 || count >= self.nodes,
+            "--nodes",
+            format!("{} nodes need as many machines, but --hosts has {count}", self.nodes),
+        )
     }
 }
 
 fn one_of(option: &'static str, name: &str, known: &[&str]) -> Result<(), ConfigError> {
-    check(known.contains(&name), option, || {
-        super::unknown_name(option.trim_start_matches("--"), name, known)
-    })
+    if known.contains(&name) {
+        return Ok(());
+    }
+    Err(invalid(option, super::unknown_name(option.trim_start_matches("--"), name, known)))
 }

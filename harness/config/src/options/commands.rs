@@ -31,35 +31,39 @@ impl TestConfig {
     pub(super) fn check_commands(&self) -> Result<(), ConfigError> {
         let kinds = self.fault_kinds()?;
         for (name, command) in &self.commands.0 {
-            check(*name != NodeCommandName::AnyCommand.key(), "commands", || {
-                format!("`{name}` is reserved. Use another name")
-            })?;
+            check(
+                *name != NodeCommandName::AnyCommand.key(),
+                "commands",
+                format!("`{name}` is reserved. Use another name"),
+            )?;
             let verify_line = command.verify.as_ref().map(|verify| &verify.command);
             let lines = [Some(&command.run), command.undo.as_ref(), verify_line];
-            check(lines.into_iter().flatten().all(|line| !line.0.is_empty()), "commands", || {
-                format!("`{name}`: the command is empty")
-            })?;
+            check(
+                lines.into_iter().flatten().all(|line| !line.0.is_empty()),
+                "commands",
+                format!("`{name}`: the command is empty"),
+            )?;
         }
         let custom = self.commands.custom_names();
         let runs_any = |fault: &Fault| {
             matches!(fault, Fault::Application { command: NodeCommandName::AnyCommand, .. })
         };
         let needs_custom = kinds.iter().any(|kind| kind.name() == "application-command")
-            || self.faults.0.iter().any(|timed| runs_any(&timed.fault));
-        check(!needs_custom || !custom.is_empty(), "commands", || {
-            "application-command needs a command. Add the table [commands] to the campaign file"
-                .to_owned()
-        })?;
-        let named = self.faults.0.iter().filter_map(|timed| match &timed.fault {
-            Fault::Application { command: NodeCommandName::Command(name), .. } => Some(name),
-            _ => None,
-        });
-        let unknown = named.into_iter().find(|name| !self.commands.0.contains_key(*name));
-        check(unknown.is_none(), "--faults", || {
-            format!(
-                "unknown command `{}`. Add it to [commands]",
-                unknown.map_or("", String::as_str)
-            )
-        })
+            || self.listed_faults().any(runs_any);
+        check(
+            !needs_custom || !custom.is_empty(),
+            "commands",
+            "application-command needs a command. Add the table [commands] to the campaign file",
+        )?;
+        for fault in self.listed_faults() {
+            if let Fault::Application { command: NodeCommandName::Command(name), .. } = fault {
+                check(
+                    self.commands.0.contains_key(name),
+                    "--faults",
+                    format!("unknown command `{name}`. Add it to [commands]"),
+                )?;
+            }
+        }
+        Ok(())
     }
 }

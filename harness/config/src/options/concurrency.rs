@@ -63,12 +63,13 @@ impl FromStr for Concurrency {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (digits, per_node) =
-            text.strip_suffix('n').map_or((text, false), |digits| (digits, true));
-        let number: usize = digits.parse().map_err(|_| {
+        let parsed = match text.strip_suffix('n') {
+            Some(digits) => digits.parse().map(Concurrency::PerNode),
+            None => text.parse().map(Concurrency::Threads),
+        };
+        parsed.map_err(|_| {
             format!("`{text}` is not a number of threads (e.g. 10, or 2n for two per node)")
-        })?;
-        Ok(if per_node { Concurrency::PerNode(number) } else { Concurrency::Threads(number) })
+        })
     }
 }
 

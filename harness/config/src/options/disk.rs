@@ -3,7 +3,6 @@
 //! A real file system (`disk = "ext4"`) supports only one storage fault: a power cut that loses all
 //! unsynced data.
 
-use labrys_faults::plan::FaultKind;
 use labrys_faults::types::{DiskKind, Family, Fault, PowerLoss};
 
 use super::{ClockControl, ConfigError, TestConfig, TestbedKind, check, invalid};
@@ -33,37 +32,36 @@ impl TestConfig {
         if self.disk != DiskKind::Ext4 {
             return Ok(());
         }
-        check(self.testbed == TestbedKind::Netns, "disk", || {
-            let why = if !self.has_machines() {
-                "the simulator has its own disks"
-            } else {
-                "on other machines, a killed agent would leave its mounts behind"
-            };
-            format!("`{}` works only with --testbed netns: {why}. Remove `disk`", self.disk)
-        })?;
-        let is_supported = |kind: &FaultKind| {
-            kind.name() == PLAIN_POWER_CUT
-                || !matches!(kind.family(), Some(Family::Disk | Family::PowerCut))
+        let why = if !self.has_machines() {
+            "the simulator has its own disks"
+        } else {
+            "on other machines, a killed agent would leave its mounts behind"
         };
-        // Explicit faults replace the planned faults.
-        let planned = if self.faults.0.is_empty() { self.fault_kinds()? } else { Vec::new() };
-        if let Some(kind) = planned.into_iter().find(|kind| !is_supported(kind)) {
-            let problem = format!(
-                "`{}` does not support `{kind}`. Remove `disk`, or use `{PLAIN_POWER_CUT}`",
-                self.disk
-            );
-            return Err(invalid("disk", problem));
+        check(
+            self.testbed == TestbedKind::Netns,
+            "disk",
+            format!("`ext4` works only with --testbed netns: {why}. Remove `disk`"),
+        )?;
+        for kind in self.planned_kinds()? {
+            let is_supported = kind.name() == PLAIN_POWER_CUT
+                || !matches!(kind.family(), Some(Family::Disk | Family::PowerCut));
+            check(
+                is_supported,
+                "disk",
+                format!(
+                    "`ext4` does not support `{kind}`. Remove `disk`, or use `{PLAIN_POWER_CUT}`"
+                ),
+            )?;
         }
-        let unsupported = self.faults.0.iter().position(|timed| match &timed.fault {
+        let unsupported = self.listed_faults().position(|fault| match fault {
             Fault::Disk { .. } | Fault::IoPoint { .. } => true,
             Fault::PowerCut { loss, .. } => *loss != PowerLoss::Everything,
             _ => false,
         });
         let Some(position) = unsupported else { return Ok(()) };
         let problem = format!(
-            "`{}` does not support fault {} of the list. Remove `disk`, or use `power-cut` \
+            "`ext4` does not support fault {} of the list. Remove `disk`, or use `power-cut` \
              with `loss = \"everything\"`",
-            self.disk,
             position + 1
         );
         Err(invalid("disk", problem))

@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use labrys_faults::plan::{FaultKind, FaultList, MINIMUM_INTERVAL_MS};
 use labrys_faults::types::{
-    ClockChange, DiskFault, Family, Fault, ResourceFault, why_unsupported_by_machine_clock,
+    ClockChange, DiskFault, Family, Fault, ResourceFault, RestartData,
+    why_unsupported_by_machine_clock,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{ConfigError, TestConfig, TestbedKind, check, invalid};
+use super::{ConfigError, TestConfig, TestbedKind, check, invalid, name_of};
 
 const MACHINE_CLOCK_FAULTS: &str =
     "clock, clock-jump or clock-jump-hours; or, with --faults, a `drift-percent` from -10 to 10";
@@ -70,12 +71,14 @@ const MAX_LIBFAKETIME_DRIFT_PERCENT: i32 = 1_000;
 
 /// Rejects an interval that is too short for the planner.
 pub(super) fn check_interval(option: &'static str, interval: Duration) -> Result<(), ConfigError> {
-    check(interval >= Duration::from_millis(MINIMUM_INTERVAL_MS), option, || {
+    check(
+        interval >= Duration::from_millis(MINIMUM_INTERVAL_MS),
+        option,
         format!(
             "{} is too short. Use at least {MINIMUM_INTERVAL_MS}ms",
             humantime::format_duration(interval)
-        )
-    })
+        ),
+    )
 }
 
 /// The node that can send but not receive during the liveness check at the end of a run.
@@ -140,10 +143,7 @@ impl TestConfig {
     /// Returns the distinct fault kinds to plan, with `all` expanded to the families that the
     /// testbed supports.
     pub fn fault_kinds(&self) -> Result<Vec<FaultKind>, ConfigError> {
-        let names = self
-            .nemesis
-            .iter()
-            .map(|entry| entry.split_once('=').map_or(entry.as_str(), |(name, _)| name));
+        let names = self.nemesis.iter().map(|entry| name_of(entry));
         let mut kinds: Vec<FaultKind> = Vec::new();
         for name in names.filter(|name| *name != "none") {
             let names = match name {
@@ -167,6 +167,22 @@ impl TestConfig {
             }
         }
         Ok(kinds)
+    }
+
+    /// Returns the kinds from which faults are planned. Explicit faults replace them.
+    pub(super) fn planned_kinds(&self) -> Result<Vec<FaultKind>, ConfigError> {
+        if self.faults.0.is_empty() { self.fault_kinds() } else { Ok(Vec::new()) }
+    }
+
+    pub(super) fn listed_faults(&self) -> impl Iterator<Item = &Fault> {
+        self.faults.0.iter().map(|timed| &timed.fault)
+    }
+
+    /// Returns the families of the explicit faults, or else of the planned kinds.
+    fn requested_families(&self) -> Result<BTreeSet<Family>, ConfigError> {
+        let mut families = self.faults.families();
+        families.extend(self.planned_kinds()?.iter().filter_map(FaultKind::family));
+        Ok(families)
     }
 
     fn why_unsupported(&self, kind: &FaultKind) -> Option<String> {
@@ -248,9 +264,9 @@ impl TestConfig {
 
     /// Returns the families of the names in `--require-effect`, sorted and distinct.
     pub fn required_families(&self) -> Result<Vec<Family>, ConfigError> {
-        let planned = self.fault_kinds()?.into_iter().filter_map(|kind| kind.family());
-        let requested: BTreeSet<Family> =
-            if self.faults.0.is_empty() { planned.collect() } else { self.faults.families() };
+        // The kinds must be valid even if explicit faults replace them.
+        self.fault_kinds()?;
+        let requested = self.requested_families()?;
         let mut required = BTreeSet::new();
         for name in
             self.require_effect.iter().filter(|name| !["all", "none"].contains(&name.as_str()))
@@ -273,52 +289,53 @@ impl TestConfig {
         check(
             self.clock_by == ClockControl::Own || self.testbed == TestbedKind::Netns,
             "clock-by",
-            || {
-                format!(
-                    "`libfaketime` works only with --testbed netns. Remove `clock-by` for \
-                     --testbed {}; for other machines see `real-clock` in docs/ssh.md",
-                    self.testbed
-                )
-            },
+            format!(
+                "`libfaketime` works only with --testbed netns. Remove `clock-by` for \
+                 --testbed {}; for other machines see `real-clock` in docs/ssh.md",
+                self.testbed
+            ),
         )?;
-        let planned = if self.faults.0.is_empty() { self.fault_kinds()? } else { Vec::new() };
+        let planned = self.planned_kinds()?;
         let limits_files = planned.iter().any(|kind| KINDS_THAT_BLOCK_OPEN.contains(&kind.name()))
-            || self.faults.0.iter().any(|timed| match &timed.fault {
+            || self.listed_faults().any(|fault| match fault {
                 Fault::Resource { fault, .. } => !matches!(fault, ResourceFault::CpuPercent(_)),
                 _ => false,
             });
-        check(self.clock_by == ClockControl::Own || !limits_files, "clock-by", || {
+        check(
+            self.clock_by == ClockControl::Own || !limits_files,
+            "clock-by",
             format!(
                 "`libfaketime` does not work with {}: it opens a file at each read of the clock. \
                  Remove these faults, or `clock-by`",
                 KINDS_THAT_BLOCK_OPEN.join(", ")
-            )
-        })?;
+            ),
+        )?;
         let sets_back = planned.iter().any(FaultKind::needs_libfaketime)
             || self
-                .faults
-                .0
-                .iter()
-                .any(|timed| timed.fault.clock_step_ms().is_some_and(i64::is_negative));
+                .listed_faults()
+                .any(|fault| fault.clock_step_ms().is_some_and(i64::is_negative));
         let can_set_back =
             self.clock_by == ClockControl::Libfaketime || self.capabilities().has_virtual_time;
-        check(can_set_back || !sets_back, "clock-by", || {
+        check(
+            can_set_back || !sets_back,
+            "clock-by",
             "only libfaketime can set a clock back. Remove that fault, or set clock-by = \
-             'libfaketime' for local nodes"
-                .to_owned()
-        })?;
-        let is_too_fast = self.faults.0.iter().any(|timed| match &timed.fault {
+             'libfaketime' for local nodes",
+        )?;
+        let is_too_fast = self.listed_faults().any(|fault| match fault {
             Fault::Clock { change: ClockChange::DriftPercent(percent), .. } => {
                 *percent > MAX_LIBFAKETIME_DRIFT_PERCENT
             }
             _ => false,
         });
-        check(self.clock_by == ClockControl::Own || !is_too_fast, "--faults", || {
+        check(
+            self.clock_by == ClockControl::Own || !is_too_fast,
+            "--faults",
             format!(
                 "`drift-percent` is at most {MAX_LIBFAKETIME_DRIFT_PERCENT} with clock-by = \
                  'libfaketime'"
-            )
-        })
+            ),
+        )
     }
 
     /// Checks that:
@@ -327,23 +344,20 @@ impl TestConfig {
     /// - the testbed supports the explicit faults;
     /// - the nodes and values of the explicit faults are in range.
     pub(super) fn check_faults(&self) -> Result<(), ConfigError> {
-        check(self.inbound_cut == InboundCut::None || self.nodes > 2, "--inbound-cut", || {
-            "the other nodes must be a majority. Use --nodes 3 or more".to_owned()
-        })?;
+        check(
+            self.inbound_cut == InboundCut::None || self.nodes > 2,
+            "--inbound-cut",
+            "the other nodes must be a majority. Use --nodes 3 or more",
+        )?;
         check(
             self.inbound_cut == InboundCut::None || self.testbed != TestbedKind::Attached,
             "--inbound-cut",
-            || "not supported on an attached cluster. Remove --inbound-cut or --attach".to_owned(),
+            "not supported on an attached cluster. Remove --inbound-cut or --attach",
         )?;
         check(
             self.inbound_cut != InboundCut::Removed || !self.has_machines(),
             "--inbound-cut",
-            || {
-                format!(
-                    "`removed` does not work with --testbed {}: {AGENT_LIMITATION}",
-                    self.testbed
-                )
-            },
+            format!("`removed` does not work with --testbed {}: {AGENT_LIMITATION}", self.testbed),
         )?;
         self.check_explicit_faults_are_supported()?;
         self.check_faults_on_machines()?;
@@ -360,69 +374,66 @@ impl TestConfig {
             check(
                 self.capabilities().sees_messages || family != Family::Message,
                 "--faults",
-                || ONLY_SIMULATED.to_owned(),
+                ONLY_SIMULATED,
             )?;
             let is_supported = !self.capabilities().has_virtual_time || family.can_be_simulated();
-            check(is_supported, "--faults", || {
-                format!("the simulator does not support `{family}`")
-            })?;
+            check(is_supported, "--faults", format!("the simulator does not support `{family}`"))?;
         }
-        for timed in &self.faults.0 {
-            let Fault::Disk { fault, .. } = &timed.fault else { continue };
-            check(
-                !matches!(fault, DiskFault::SlowSyncMs(ms) if *ms > MAX_SYNC_DELAY_MS),
-                "--faults",
-                || format!("`slow-sync-ms` must be at most {MAX_SYNC_DELAY_MS}"),
-            )?;
+        for fault in self.listed_faults() {
+            if let Fault::Disk { fault: DiskFault::SlowSyncMs(ms), .. } = fault {
+                check(
+                    *ms <= MAX_SYNC_DELAY_MS,
+                    "--faults",
+                    format!("`slow-sync-ms` must be at most {MAX_SYNC_DELAY_MS}"),
+                )?;
+            }
         }
         Ok(())
     }
 
     fn check_reboots(&self) -> Result<(), ConfigError> {
-        let (option, families) = if self.faults.0.is_empty() {
-            ("--nemesis", self.fault_kinds()?.iter().filter_map(FaultKind::family).collect())
-        } else {
-            ("--faults", self.faults.families())
-        };
+        let option = if self.faults.0.is_empty() { "--nemesis" } else { "--faults" };
+        let families = self.requested_families()?;
         if !families.contains(&Family::Reboot) {
             return Ok(());
         }
-        check(self.hosts.reboot, option, || {
-            "`reboot` needs other machines, and `reboot = true` in their hosts.toml (docs/ssh.md)"
-                .to_owned()
-        })?;
+        check(
+            self.hosts.reboot,
+            option,
+            "`reboot` needs other machines, and `reboot = true` in their hosts.toml (docs/ssh.md)",
+        )?;
         check(
             families.is_disjoint(&[Family::Disk, Family::PowerCut, Family::Clock].into()),
             option,
-            || {
-                "the disks and clocks of `disk`, `power-cut` and `clock` faults do not survive a \
-                 `reboot`. Test them in another run"
-                    .to_owned()
-            },
+            "the disks and clocks of `disk`, `power-cut` and `clock` faults do not survive a \
+             `reboot`. Test them in another run",
         )
     }
 
     fn check_faults_on_machines(&self) -> Result<(), ConfigError> {
         let not_for_agents = self.faults.families().contains(&Family::Membership);
-        check(!self.has_machines() || !not_for_agents, "--faults", || {
+        check(
+            !self.has_machines() || !not_for_agents,
+            "--faults",
             format!(
                 "`membership` does not work with --testbed {}: {AGENT_LIMITATION}",
                 self.testbed
-            )
-        })?;
+            ),
+        )?;
         for family in self.faults.families() {
-            let reason = self.why_unsupported_when_attached(family);
-            check(reason.is_none(), "--faults", || {
-                format!("`{family}`: {}", reason.unwrap_or_default())
-            })?;
+            if let Some(reason) = self.why_unsupported_when_attached(family) {
+                return Err(invalid("--faults", format!("`{family}`: {reason}")));
+            }
         }
-        let reason = self.faults.0.iter().find_map(|timed| {
-            let Fault::Clock { change, .. } = timed.fault else { return None };
-            why_unsupported_by_machine_clock(change)
-        });
-        check(!self.hosts.real_clock || reason.is_none(), "--faults", || {
-            format!("{} (`real-clock` in hosts.toml)", reason.unwrap_or_default())
-        })
+        for fault in self.listed_faults() {
+            if self.hosts.real_clock
+                && let Fault::Clock { change, .. } = fault
+                && let Some(reason) = why_unsupported_by_machine_clock(*change)
+            {
+                return Err(invalid("--faults", format!("{reason} (`real-clock` in hosts.toml)")));
+            }
+        }
+        Ok(())
     }
 
     /// Checks that the last explicit fault ends within `--recovery-timeout` after the time limit. A
@@ -432,35 +443,32 @@ impl TestConfig {
         let latest = self.time_limit.saturating_add(self.recovery_timeout());
         let ends = self.faults.0.iter().map(|timed| timed.at_ms.saturating_add(timed.duration_ms));
         let end_ms = ends.max().unwrap_or(0);
-        check(u128::from(end_ms) <= latest.as_millis(), "--faults", || {
+        check(
+            u128::from(end_ms) <= latest.as_millis(),
+            "--faults",
             format!(
                 "the last fault ends after {end_ms} ms, long after --time-limit ({}). Use a \
                  longer --time-limit",
                 humantime::format_duration(self.time_limit)
-            )
-        })
+            ),
+        )
     }
 
     /// Returns whether some fault may restart a node with a different version of the system's
     /// program.
     pub fn has_upgrades(&self) -> Result<bool, ConfigError> {
-        let is_upgrade = |fault: &Fault| {
-            matches!(
-                fault,
-                Fault::Restart { data: labrys_faults::types::RestartData::OtherVersion, .. }
-            )
-        };
+        let is_upgrade =
+            |fault: &Fault| matches!(fault, Fault::Restart { data: RestartData::OtherVersion, .. });
         Ok(self.fault_kinds()?.iter().any(|kind| kind.name().starts_with("upgrade"))
-            || self.faults.0.iter().any(|timed| is_upgrade(&timed.fault)))
+            || self.listed_faults().any(is_upgrade))
     }
 
     /// Returns whether some fault copies a node's data, to restart the node on it later.
     pub fn copies_data(&self) -> Result<bool, ConfigError> {
-        let is_stale = |fault: &Fault| {
-            matches!(fault, Fault::Restart { data: labrys_faults::types::RestartData::Stale, .. })
-        };
+        let is_stale =
+            |fault: &Fault| matches!(fault, Fault::Restart { data: RestartData::Stale, .. });
         Ok(self.fault_kinds()?.iter().any(|kind| kind.name() == "restart-stale")
-            || self.faults.0.iter().any(|timed| is_stale(&timed.fault)))
+            || self.listed_faults().any(is_stale))
     }
 
     /// Checks that each name in a fault's target is the name of a node, of a replication group
@@ -470,30 +478,23 @@ impl TestConfig {
         groups: &[labrys_faults::types::Group],
     ) -> Result<(), ConfigError> {
         let of_groups = groups.iter().flat_map(|group| [group.role.clone(), group.name.clone()]);
-        let known: Vec<_> = self
-            .node_names()
-            .into_iter()
-            .chain(of_groups)
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .collect();
-        let is_unknown = |name: &&str| !known.iter().any(|node| node == name);
-        let hint = || {
-            format!(
-                "Use one of {}, or a target such as `leader` (docs/faults.md)",
-                known.join(", ")
-            )
-        };
-        let unknown = self.faults.named_nodes().into_iter().find(is_unknown);
-        check(unknown.is_none(), "--faults", || {
-            format!("unknown node `{}`. {}", unknown.unwrap_or_default(), hint())
-        })?;
+        let known: BTreeSet<String> = self.node_names().into_iter().chain(of_groups).collect();
+        let is_unknown = |name: &&str| !known.contains(*name);
+        let hint = format!(
+            "Use one of {}, or a target such as `leader` (docs/faults.md)",
+            known.iter().cloned().collect::<Vec<_>>().join(", ")
+        );
+        if let Some(unknown) = self.faults.named_nodes().into_iter().find(is_unknown) {
+            return Err(invalid("--faults", format!("unknown node `{unknown}`. {hint}")));
+        }
         for kind in self.fault_kinds()? {
             let Some(target) = kind.target() else { continue };
             let has_unknown = target.names().iter().any(is_unknown);
-            check(!has_unknown && target.largest_number() <= self.nodes, "--nemesis", || {
-                format!("`{kind}`: unknown node. {}", hint())
-            })?;
+            check(
+                !has_unknown && target.largest_number() <= self.nodes,
+                "--nemesis",
+                format!("`{kind}`: unknown node. {hint}"),
+            )?;
         }
         Ok(())
     }
@@ -502,8 +503,10 @@ impl TestConfig {
     /// because the system defines the roles.
     fn check_targets(&self) -> Result<(), ConfigError> {
         let largest = self.faults.largest_number();
-        check(largest <= self.nodes, "--faults", || {
-            format!("unknown node #{largest}: the cluster has {} nodes", self.nodes)
-        })
+        check(
+            largest <= self.nodes,
+            "--faults",
+            format!("unknown node #{largest}: the cluster has {} nodes", self.nodes),
+        )
     }
 }

@@ -37,14 +37,13 @@ use crate::inventory::Inventory;
 
 pub use self::commands::UserCommands;
 pub use self::concurrency::{Concurrency, MIN_THREADS_FOR_TWO_WRITERS};
-pub use self::faults::{ClockControl, InboundCut};
+pub use self::faults::{ClockControl, InboundCut, tolerated_families};
 pub use self::recovery::RecoveryTimeout;
 pub use self::sweep::Sweep;
 pub use self::testbed::{Capabilities, TestbedKind};
 pub use self::violation::RecordedViolation;
 
 use self::faults::read_faults;
-pub use self::faults::tolerated_families;
 
 /// An invalid configuration.
 #[derive(Debug, Error)]
@@ -84,7 +83,7 @@ macro_rules! options {
     ($(
         $(#[doc = $doc:literal])+
         $([$($argument:tt)+])? $(@$file_only:ident)? $field:ident
-            : $type:ty $([serde $with:literal / $with_option:literal])? = $default:expr;
+            : $type:ty $([serde $with:literal])? = $default:expr;
     )+) => {
         /// The options of `labrys test`. Unset options take their defaults.
         #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, clap::Args, JsonSchema)]
@@ -94,7 +93,7 @@ macro_rules! options {
                 $(#[doc = $doc])+
                 $(#[arg(long, $($argument)+)])?
                 $(#[arg($file_only)])?
-                $(#[serde(with = $with_option)] #[schemars(with = "Option<String>")])?
+                $(#[serde(with = $with)] #[schemars(with = "Option<String>")])?
                 pub $field: Option<$type>,
             )+
             /// Randomize the options that you leave unset (swarm testing)
@@ -135,40 +134,42 @@ macro_rules! options {
 
         impl TestOptions {
             /// Returns these options, with each unset option taken from `other`.
-            pub fn or(self, mut other: TestOptions) -> TestOptions {
+            pub fn or(mut self, mut other: TestOptions) -> TestOptions {
                 // `unavailable` refers to the `nemesis` of the same options, so it is overridden
                 // along with it.
                 if self.nemesis.is_some() && other.nemesis.is_some() {
                     other.unavailable = None;
                 }
-                let option = merge_options(self.option.clone(), other.option.clone());
-                let swarm = self.swarm.or(other.swarm);
-                let secret = merge_options(self.secret.clone(), other.secret.clone());
-                let violation = self.violation.or(other.violation);
-                let rest = TestOptions {
+                self.option = merge_options(self.option, other.option.take());
+                self.secret = merge_options(self.secret, other.secret.take());
+                TestOptions {
                     $($field: self.$field.or(other.$field),)+
-                    ..TestOptions::default()
-                };
-                TestOptions { option, secret, swarm, violation, ..rest }
+                    swarm: self.swarm.or(other.swarm),
+                    violation: self.violation.or(other.violation),
+                }
             }
 
             /// Applies the defaults and validates the result. `fresh_seed` is used if no seed was
             /// given. To randomize options, call `swarm::randomize` first.
-            pub fn resolve(self, fresh_seed: Seed) -> Result<TestConfig, ConfigError> {
-                let config = self.with_defaults(fresh_seed);
+            pub fn resolve(mut self, fresh_seed: Seed) -> Result<TestConfig, ConfigError> {
+                self.seed.get_or_insert(fresh_seed);
+                let config = self.with_defaults();
                 config.validate()?;
                 Ok(config)
             }
 
             /// Fills in the defaults without validating the result. Validation depends on the
             /// environment, e.g. on the working directory.
-            fn with_defaults(self, fresh_seed: Seed) -> TestConfig {
+            fn with_defaults(self) -> TestConfig {
                 let key_count_was_given = self.key_count.is_some();
                 let nodes_was_given = self.nodes.is_some();
                 let consistency_was_given = self.consistency.is_some();
                 let fault_free = self.fault_free;
                 let mut config = TestConfig {
-                    $($field: self.$field.unwrap_or_else(|| $default(fresh_seed)),)+
+                    $($field: match self.$field {
+                        Some(value) => value,
+                        None => $default,
+                    },)+
                     groups: Vec::new(),
                 };
                 if !nodes_was_given && !config.hosts.machines.is_empty() {
@@ -187,8 +188,7 @@ macro_rules! options {
                     let max_keys = config.threads() / MIN_THREADS_FOR_TWO_WRITERS;
                     config.key_count = config.key_count.min(max_keys).max(1);
                 }
-                let interval = config.longest_interval();
-                config.fault_free = fault_free.unwrap_or(interval);
+                config.fault_free = fault_free.unwrap_or(config.longest_interval());
                 config
             }
         }
@@ -203,50 +203,49 @@ options! {
     /// Name of the test, and of the directory that holds its runs
     ///
     /// Defaults to the name of the system
-    [value_name = "NAME"] name: String = |_| "labrys".to_owned();
+    [value_name = "NAME"] name: String = "labrys".to_owned();
     /// Number of nodes, 1 to 99
-    [value_name = "N"] nodes: usize = |_| 5;
+    [value_name = "N"] nodes: usize = 5;
     /// How long to run clients and faults, e.g. 30s or 2m
     ///
     /// When this option is randomized, a run lasts 30 times --failover-time, but at least 30s and
     /// at most 3m. A run without faults then lasts 30s
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"]
-        = |_| DEFAULT_TIME_LIMIT;
+    time_limit: Duration [serde "humantime_serde"] = DEFAULT_TIME_LIMIT;
     /// Number of clients: 10, or 2n for two per node
-    [value_name = "N|Nn"] concurrency: Concurrency = |_| Concurrency::Threads(10);
+    [value_name = "N|Nn"] concurrency: Concurrency = Concurrency::Threads(10);
     /// Mean operations per second in total; 0 means unlimited
-    [value_name = "OPS/S"] rate: f64 = |_| 1000.0;
+    [value_name = "OPS/S"] rate: f64 = 1000.0;
     /// What the clients do, e.g. register or list-append
     ///
     /// It can also be a file such as inventory.py, or none for faults without clients
-    [value_name = "NAME|FILE"] workload: String = |_| "register".to_owned();
+    [value_name = "NAME|FILE"] workload: String = "register".to_owned();
     /// A command that is the workload, such as a short driver, or a directory of commands in the
     /// convention of Antithesis. On the command line it follows `--`. See docs/services.md
-    @skip command: Vec<String> = |_| Vec::new();
+    @skip command: Vec<String> = Vec::new();
     /// Shell command that checks your data after the recovery
     ///
     /// The driver may then fail under faults. It must print a line `examined N`, where N counts the
     /// records that it has looked at, and grows when the driver runs. See docs/services.md
     [value_name = "COMMAND"]
-    finally: String = |_| String::new();
+    finally: String = String::new();
     /// Whether to try one fault at a time at each kind of message, or which such points to try
     ///
     /// Defaults to true for a simulated command against a system with roles, unless you choose the
     /// faults. In a series, only the first run is a sweep, and the others have random faults
     @skip
-    sweep: Sweep = |_| Sweep::OFF;
+    sweep: Sweep = Sweep::OFF;
     /// Built-in model, or a file with your own model or checker
     ///
     /// For example, total-queue suits a queue that delivers at least once. By default, Labrys uses
     /// the model that the system's description lists for the workload under `models`. If the
     /// description lists none, Labrys uses the workload's own model. See docs/workloads.md
-    [value_name = "NAME|FILE"] model: String = |_| String::new();
+    [value_name = "NAME|FILE"] model: String = String::new();
     /// Isolation level to request and check, e.g. serializable
     ///
     /// The sessions workload takes a session guarantee instead, such as read-your-writes, and
     /// defaults to causal. See docs/transactions.md
-    [value_name = "LEVEL"] consistency: String = |_| Level::default().to_string();
+    [value_name = "LEVEL"] consistency: String = Level::default().to_string();
     /// Faults to inject, e.g. partition,kill:leader; or none, or all
     ///
     /// Each entry is a fault kind; `labrys help test` describes the kinds. Related kinds form a
@@ -257,27 +256,24 @@ options! {
     ///
     /// To give one kind its own --nemesis-interval, append a duration, as in `kill=3s`
     [value_name = "KIND[:TARGET]", value_delimiter = ',']
-    nemesis: Vec<String> = |_| ["partition", "pause", "kill"].map(String::from).to_vec();
+    nemesis: Vec<String> = ["partition", "pause", "kill"].map(String::from).to_vec();
     /// Mean duration of a fault, and of the gap after it
     ///
     /// The gap is the time between two faults of the same kind. The minimum is 20ms. The special
     /// value 0s makes each of these times random, between 0.1 and 10 times --failover-time
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    nemesis_interval: Duration [serde "humantime_serde" / "humantime_serde::option"]
-        = |_| Duration::from_secs(5);
+    nemesis_interval: Duration [serde "humantime_serde"] = Duration::from_secs(5);
     /// Roughly how long the system takes to elect a leader
     ///
     /// Random fault durations and lease lengths scale with it
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    failover_time: Duration [serde "humantime_serde" / "humantime_serde::option"]
-        = |_| Duration::from_secs(1);
+    failover_time: Duration [serde "humantime_serde"] = Duration::from_secs(1);
     /// Length of each fault-free period, in which the cluster can recover; 0s disables these
     /// periods
     ///
     /// Defaults to --nemesis-interval. If --nemesis-interval is 0s, defaults to ten times
     /// --failover-time. The time between two periods is six times that default
-    @skip fault_free: Duration [serde "humantime_serde" / "humantime_serde::option"]
-        = |_| Duration::from_secs(5);
+    @skip fault_free: Duration [serde "humantime_serde"] = Duration::from_secs(5);
     /// Maximum percentage of the run in which planned faults may leave the cluster without a
     /// majority or a leader; 100 means unlimited
     ///
@@ -286,50 +282,49 @@ options! {
     ///
     /// On real nodes, Labrys also measures the percentage of seconds in which no operation
     /// succeeded, and holds back new faults while that percentage exceeds the budget
-    @skip outage_budget: u8 = |_| 100;
+    @skip outage_budget: u8 = 100;
     /// Faults that must take effect, or the verdict is unknown
     ///
     /// Name fault kinds or families, each of which must take effect at least once; or all, or none.
     /// By default, each kind that you name in --nemesis must, and each fault that --faults lists
     [value_name = "KIND", value_delimiter = ',']
-    require_effect: Vec<String> = |_| Vec::new();
+    require_effect: Vec<String> = Vec::new();
     /// Seed of all random choices; printed by every run
     ///
     /// Defaults to a random seed. The default is 1 when the simulator makes several runs, and with
     /// --shard
-    [value_name = "U64"] seed: Seed = |fresh: Seed| fresh;
+    // `resolve` always sets it, so this value is never used.
+    [value_name = "U64"] seed: Seed = Seed(0);
     /// What the clocks of a simulated run show at its start, such as 2027-01-01T00:00:00Z
     ///
     /// Defaults to the next midnight in UTC, so that a certificate which is valid today works. A
     /// run's test.toml records it
-    @skip date: String = |_| String::new();
+    @skip date: String = String::new();
     /// Mean time that the simulator adds to each message between two nodes while the clients run.
     /// It is randomized with `swarm`
     @skip
-    link_latency: Duration [serde "humantime_serde" / "humantime_serde::option"]
-        = |_| Duration::ZERO;
+    link_latency: Duration [serde "humantime_serde"] = Duration::ZERO;
     /// Mean time that the simulator adds to each sync while the clients run. It is randomized with
     /// `swarm`
     @skip
-    sync_latency: Duration [serde "humantime_serde" / "humantime_serde::option"]
-        = |_| Duration::ZERO;
+    sync_latency: Duration [serde "humantime_serde"] = Duration::ZERO;
     /// Fault families that are planned, but then left out. A randomized run lists those that its
     /// machine cannot inject
     @skip
-    unavailable: Vec<Family> = |_| Vec::new();
+    unavailable: Vec<Family> = Vec::new();
     /// Any number but 0 gives the clients other operations. The faults, and the places where the
     /// simulator delays a node, stay those of the seed
-    @skip variation: u32 = |_| 0;
+    @skip variation: u32 = 0;
     /// Number of keys in use at a time; at most one per client
-    [value_name = "N"] key_count: usize = |_| 5;
+    [value_name = "N"] key_count: usize = 5;
     /// Number of operations on a key before it is replaced
-    [value_name = "N"] ops_per_key: u64 = |_| 500;
+    [value_name = "N"] ops_per_key: u64 = 500;
     /// Write a distinct value each time
     ///
     /// Every read then identifies its write. Otherwise writes choose among five values
-    [value_name = "BOOL"] unique_values: bool = |_| false;
+    [value_name = "BOOL"] unique_values: bool = false;
     /// Where the nodes run: netns, ssh, attached or sim
-    [value_name = "NAME", value_enum] testbed: TestbedKind = |_| TestbedKind::default();
+    [value_name = "NAME", value_enum] testbed: TestbedKind = TestbedKind::default();
     /// File system that holds the nodes' data in runs with power cuts or disk faults
     ///
     /// - `fuse`: a new file is durable only once its directory is synced.
@@ -337,95 +332,91 @@ options! {
     ///   reference store.
     /// - `ext4`: a real ext4 file system. It needs root, and its only storage fault is
     ///   power-cut-plain.
-    @skip disk: DiskKind = |_| DiskKind::Fuse;
+    @skip disk: DiskKind = DiskKind::Fuse;
     /// System under test: a name from `labrys system list`, or a path
     ///
     /// A path names a system.toml or its directory; see docs/systems.md
-    [value_name = "NAME|PATH"] system: String = |_| DEFAULT_SYSTEM.to_owned();
+    [value_name = "NAME|PATH"] system: String = DEFAULT_SYSTEM.to_owned();
     /// Option of the system, e.g. read-mode=lease; repeatable
     ///
     /// `labrys system show NAME` lists a system's options
-    [value_name = "NAME=VALUE"] option: Vec<String> = |_| Vec::new();
+    [value_name = "NAME=VALUE"] option: Vec<String> = Vec::new();
     /// Option or environment variable whose value is redacted; repeatable
     ///
     /// The value appears neither in the files nor in the output of the run. See SECURITY.md
-    [value_name = "NAME"] secret: Vec<String> = |_| Vec::new();
+    [value_name = "NAME"] secret: Vec<String> = Vec::new();
     /// Directory for the run directories
-    [value_name = "DIR"] out: PathBuf = |_| PathBuf::from(crate::output::DEFAULT);
+    [value_name = "DIR"] out: PathBuf = PathBuf::from(crate::output::DEFAULT);
     /// How long a client waits for a response
     ///
     /// Final reads on real nodes wait at least 2s
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    operation_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"]
-        = |_| Duration::from_secs(1);
+    operation_timeout: Duration [serde "humantime_serde"] = Duration::from_secs(1);
     /// How long the cluster may take to start, and to recover
     ///
     /// The recovery begins after the last fault. Client programs get the same time to start, and a
     /// failing --finally is repeated for as long. The default is 30s, but 30m for --finally in the
     /// simulator
     [value_name = "DURATION"]
-    recovery_timeout: RecoveryTimeout = |_| RecoveryTimeout(None);
+    recovery_timeout: RecoveryTimeout = RecoveryTimeout(None);
     /// Check liveness while one node can send but not receive
     ///
     /// The check comes at the end of the run, and the value selects the node. The other nodes must
     /// have a leader in spite of the cut. The check needs at least three nodes, and the nodes must
     /// report their leader
-    [value_name = "ROLE", value_enum] inbound_cut: InboundCut = |_| InboundCut::None;
+    [value_name = "ROLE", value_enum] inbound_cut: InboundCut = InboundCut::None;
     /// Which clock the clock faults change
     ///
     /// - `own`: the system's own clock, if the system has one.
     /// - `libfaketime`: the wall clock of each node's process.
-    @skip clock_by: ClockControl = |_| ClockControl::Own;
+    @skip clock_by: ClockControl = ClockControl::Own;
     /// Which evidence the verdict may use
-    @skip checks: Checks = |_| Checks::All;
+    @skip checks: Checks = Checks::All;
     /// Time for the checker, after which the verdict is unknown
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    check_time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"]
-        = |_| Duration::from_secs(120);
+    check_time_limit: Duration [serde "humantime_serde"] = Duration::from_secs(120);
     /// Longest allowed time without a successful operation
     ///
     /// A longer outage makes the run invalid; 0s means unlimited
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    max_outage: Duration [serde "humantime_serde" / "humantime_serde::option"]
-        = |_| Duration::ZERO;
+    max_outage: Duration [serde "humantime_serde"] = Duration::ZERO;
     /// Largest allowed share of the run spent in outages
     ///
     /// Outages of 500ms or more count. A larger share makes the run invalid; 100 means unlimited
     [value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100)]
-    max_outage_percent: u8 = |_| 100;
+    max_outage_percent: u8 = 100;
     /// Longest allowed time from a fault's end to a success
     ///
     /// The run is invalid if no operation succeeds within this time; 0s means unlimited
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    max_recovery: Duration [serde "humantime_serde" / "humantime_serde::option"]
-        = |_| Duration::ZERO;
+    max_recovery: Duration [serde "humantime_serde"] = Duration::ZERO;
     /// Smallest allowed share of successful operations
     ///
     /// A smaller share makes the run invalid. A failed cas, acquire or release is not counted
     [value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100)]
-    min_success_percent: u8 = |_| 0;
+    min_success_percent: u8 = 0;
     /// Stop a run soon after its first new violation
     ///
     /// A violation with a waiver stops nothing, and your own models and checkers judge only at the
     /// end. --keep-going turns this off
     [value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true"]
-    fail_fast: bool = |_| true;
+    fail_fast: bool = true;
     /// Enable a deliberate bug of the reference store; repeatable
     ///
     /// The reference store is Labrys's own Raft store, and the default system.
     /// `labrys-store defects` lists its defects
-    [value_name = "NAME"] defect: Vec<String> = |_| Vec::new();
+    [value_name = "NAME"] defect: Vec<String> = Vec::new();
     /// The machines for --testbed ssh, in node order; see docs/ssh.md
     ///
     /// A campaign file can also have the content of that file as a table
-    [value_name = "HOSTS.TOML"] hosts: Inventory = |_| Inventory::default();
+    [value_name = "HOSTS.TOML"] hosts: Inventory = Inventory::default();
     /// Inject the faults in this file, instead of random ones
     ///
     /// The file is a run's internal/schedule.jsonl, or TOML with `faults = [...]`
     [value_name = "FILE", value_parser = read_faults]
-    faults: FaultList = |_| FaultList::default();
+    faults: FaultList = FaultList::default();
     /// Named commands that the fault kind application-command runs on the nodes
-    @skip commands: UserCommands = |_| UserCommands::default();
+    @skip commands: UserCommands = UserCommands::default();
 }
 
 impl TestOptions {
@@ -459,20 +450,15 @@ impl TestOptions {
     pub fn make_relative_to(&mut self, directory: &Path) {
         for name in self.file_names() {
             if let Ok(rest) = Path::new(name).strip_prefix(directory) {
-                *name = Path::new(".")
-                    .join(rest)
-                    .components()
-                    .collect::<PathBuf>()
-                    .to_string_lossy()
-                    .into_owned();
+                let relative: PathBuf = Path::new(".").join(rest).components().collect();
+                *name = relative.display().to_string();
             }
         }
     }
 
     /// Reads a campaign file.
     pub fn read(path: &Path) -> Result<TestOptions, ConfigError> {
-        let text = std::fs::read_to_string(path)
-            .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
+        let text = crate::files::read_input(path)?;
         TestOptions::parse(&text, path)?.with_hosts_read(path.parent().unwrap_or(path))
     }
 
@@ -497,8 +483,7 @@ impl TestOptions {
     /// # Panics
     /// If TOML cannot represent them. [`TestOptions::resolve`] rejects such options.
     pub fn to_toml(&self) -> String {
-        secrets::to_concealed_toml(self)
-            .unwrap_or_else(|error| unreachable!("valid options are always TOML: {error}"))
+        secrets::to_concealed_toml(self).expect("valid options are always TOML")
     }
 }
 
@@ -515,20 +500,28 @@ pub fn merge_options(
     first: Option<Vec<String>>,
     second: Option<Vec<String>>,
 ) -> Option<Vec<String>> {
-    let (Some(mut first), Some(second)) = (first.clone(), second.clone()) else {
-        return first.or(second);
-    };
-    let name = |option: &String| option.split('=').next().unwrap_or_default().to_owned();
-    let given: Vec<String> = first.iter().map(name).collect();
-    first.extend(second.into_iter().filter(|option| !given.contains(&name(option))));
-    Some(first)
+    let Some(mut merged) = first else { return second };
+    let mut others = second.unwrap_or_default();
+    others.retain(|other| merged.iter().all(|given| name_of(given) != name_of(other)));
+    merged.extend(others);
+    Some(merged)
+}
+
+/// Returns the name in `NAME=VALUE`, or all of an entry without a value.
+pub fn name_of(entry: &str) -> &str {
+    entry.split_once('=').map_or(entry, |(name, _)| name)
+}
+
+/// Returns `duration` in whole milliseconds, saturating.
+pub fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[allow(missing_docs, reason = "self-explanatory")]
 impl TestConfig {
     /// Returns the default configuration, with a placeholder seed.
     pub fn defaults() -> TestConfig {
-        TestOptions::default().with_defaults(Seed(0))
+        TestOptions::default().with_defaults()
     }
 
     /// Returns the time between two fault-free periods. A longer one lets more faults overlap, but
@@ -547,8 +540,7 @@ impl TestConfig {
     }
 
     pub fn to_toml(&self) -> String {
-        secrets::to_concealed_toml(self)
-            .unwrap_or_else(|error| unreachable!("a configuration is always TOML: {error}"))
+        secrets::to_concealed_toml(self).expect("a configuration is always TOML")
     }
 
     pub fn threads(&self) -> usize {
@@ -576,8 +568,6 @@ impl TestConfig {
 
     pub fn workload_options(&self) -> WorkloadOptions {
         let defaults = WorkloadOptions::default();
-        let milliseconds =
-            |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         WorkloadOptions {
             concurrency: self.threads(),
             rate_per_second: (self.rate > 0.0).then_some(self.rate),
@@ -643,8 +633,8 @@ pub fn is_valid_consistency(workload: &str, consistency: &str) -> bool {
 }
 
 /// Returns the error for an invalid value of `option`.
-pub fn invalid(option: &'static str, problem: String) -> ConfigError {
-    ConfigError::Invalid { option, problem }
+pub fn invalid(option: &'static str, problem: impl Into<String>) -> ConfigError {
+    ConfigError::Invalid { option, problem: problem.into() }
 }
 
 /// Returns the error message for an unknown `name`. `kind` is the expected sort of name, such as
@@ -686,9 +676,9 @@ fn unknown_key(text: &str, error: &toml::de::Error) -> Option<String> {
 fn check(
     condition: bool,
     option: &'static str,
-    problem: impl FnOnce() -> String,
+    problem: impl Into<String>,
 ) -> Result<(), ConfigError> {
-    if condition { Ok(()) } else { Err(invalid(option, problem())) }
+    if condition { Ok(()) } else { Err(invalid(option, problem)) }
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ impl TestOptions {
         // Through text, because reading from a `toml::Value` would compile a second deserializer.
         // Report only the message, since the whole error quotes a line, with its secret.
         let text = toml::to_string(&revealed).expect("the options are a table");
-        toml::from_str(&text).map_err(|error| invalid("--secret", error.message().to_owned()))
+        toml::from_str(&text).map_err(|error| invalid("--secret", error.message()))
     }
 }
 

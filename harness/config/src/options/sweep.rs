@@ -48,20 +48,26 @@ impl TestConfig {
     }
 
     pub(super) fn check_sweep(&self) -> Result<(), ConfigError> {
-        check(!self.has_finally() || self.has_command(), "--finally", || {
-            "it checks what a test command has done, but there is none. Add the command after `--`"
-                .to_owned()
-        })?;
-        check(!self.has_finally() || self.system != NO_SYSTEM, "--finally", || {
-            "it checks the data of a system, but there is none. Add --system".to_owned()
-        })?;
-        check(self.sweep != Sweep::Points(Vec::new()), "sweep", || {
-            "the list is empty. Use true or false".to_owned()
-        })?;
-        check(self.sweep == Sweep::OFF || !self.has_faults()?, "sweep", || {
+        check(
+            !self.has_finally() || self.has_command(),
+            "--finally",
+            "it checks what a test command has done, but there is none. Add the command after `--`",
+        )?;
+        check(
+            !self.has_finally() || self.system != NO_SYSTEM,
+            "--finally",
+            "it checks the data of a system, but there is none. Add --system",
+        )?;
+        check(
+            self.sweep != Sweep::Points(Vec::new()),
+            "sweep",
+            "the list is empty. Use true or false",
+        )?;
+        check(
+            self.sweep == Sweep::OFF || !self.has_faults()?,
+            "sweep",
             "a sweep has no other faults. Remove this key from the file, or leave out --nemesis \
-             and --faults"
-                .to_owned()
-        })
+             and --faults",
+        )
     }
 }

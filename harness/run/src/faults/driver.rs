@@ -128,7 +128,8 @@ pub struct FaultDriver {
     update_view: UpdateView,
     /// Whether targets avoid the nodes that are down. Those of the user's schedule do not.
     pub(super) aims_at_live_nodes: bool,
-    io_points: Option<Arc<IoPoints>>,
+    /// Chooses the I/O point for each `io-point` fault that does not specify one.
+    pub(super) io_points: Option<Arc<IoPoints>>,
     clock: Arc<dyn Clock>,
     pub(crate) due_times: DueTimes,
     /// The active faults, by ID.
@@ -173,11 +174,6 @@ impl FaultDriver {
             clock,
             active: Arc::default(),
         })
-    }
-
-    /// Lets `points` choose the I/O point for each `io-point` fault that does not specify one.
-    pub(crate) fn with_io_points(self, points: IoPoints) -> FaultDriver {
-        FaultDriver { io_points: Some(Arc::new(points)), ..self }
     }
 
     /// Returns descriptions of the active faults, in ID order.
@@ -364,7 +360,8 @@ impl FaultDriver {
     /// Returns `Ok(Err(reason))` if the cluster did not re-add its removed members before the
     /// timeout `within` expired. The system is to blame for that, not the harness.
     ///
-    /// # Errors Fails if any other fault cannot be undone.
+    /// # Errors
+    /// Fails if any other fault cannot be undone.
     pub fn heal(&self, history: &dyn EventSink, within: Duration) -> Result<Readiness> {
         let _alone = self.steps.write().unwrap_or_else(PoisonError::into_inner);
         let mut state = lock(&self.state);
@@ -489,10 +486,7 @@ pub fn describe(
         ("nodes", Value::Vector(nodes)),
     ];
     if let (Fault::Partition(cut), Action::Apply) = (resolved, action) {
-        let links = cut
-            .links
-            .iter()
-            .map(|link| [&link.from, &link.to].map(|end| Value::string(end.as_str())));
+        let links = cut.links.iter().map(|link| [&link.from, &link.to].map(Value::string));
         fields.push(("cut", Value::Vector(links.map(Value::vector).collect())));
     }
     if let Some(report) = report {

@@ -72,9 +72,11 @@ pub(crate) struct IoPoints {
 impl IoPoints {
     /// Call this after the cluster has been set up, and before the workload begins.
     pub fn new(config: &TestConfig, reached: Reached) -> IoPoints {
-        let setup_lengths =
-            config.node_names().into_iter().map(|node| (reached(Family::Disk, &node).len(), node));
-        let setup_lengths = setup_lengths.map(|(length, node)| (node, length)).insert_all();
+        let setup_lengths = config
+            .node_names()
+            .into_iter()
+            .map(|node| (node.clone(), reached(Family::Disk, &node).len()))
+            .insert_all();
         let ring_start =
             config.capabilities().replays.then(|| config.seed.0.wrapping_mul(GOLDEN_STEP));
         IoPoints {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use labrys_checker::observer::{Observation, Planned, RequestedFaults};
-use labrys_config::{ConfigError, NO_WORKLOAD, Sweep, TestConfig};
+use labrys_config::{ConfigError, NO_WORKLOAD, Sweep, TestConfig, milliseconds, name_of};
 use labrys_faults::plan::{FaultKind, LeftOut, Plan, PlanConfig, plan};
 use labrys_faults::types::{
     Fault, MessageAction, Schedule, Scheduled, SweepAction, SweepPoint, Target,
@@ -72,10 +72,7 @@ pub fn without_unplanned_faults(mut config: TestConfig) -> Result<TestConfig, Co
     loop {
         let missing = plan(config.seed.fork("nemesis"), &plan_config(&config)?).left_out;
         let mut kinds = config.nemesis.clone();
-        kinds.retain(|entry| {
-            let name = entry.split_once('=').map_or(entry.as_str(), |(name, _interval)| name);
-            missing.iter().all(|(kind, _)| kind.to_string() != name)
-        });
+        kinds.retain(|entry| missing.iter().all(|(kind, _)| kind.to_string() != name_of(entry)));
         if kinds.is_empty() || kinds == config.nemesis || !config.require_effect.is_empty() {
             return Ok(config);
         }
@@ -153,10 +150,6 @@ fn requested_faults(config: &TestConfig, plan: &Plan) -> Result<Vec<RequestedFau
         }
     }
     Ok(requested)
-}
-
-fn milliseconds(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn plan_config(config: &TestConfig) -> Result<PlanConfig, ConfigError> {

@@ -30,19 +30,20 @@ pub(crate) fn start_nemesis(
         return Ok(None);
     }
     let cluster = Arc::clone(&deployment.cluster);
-    let daemons = deployment.cluster.node_names().into_iter().enumerate();
-    let daemons =
-        daemons.map(|(node, name)| {
-            let mut daemon = deployment.cluster.daemon_spec(node);
-            daemon.network = deployment.networks.get(node).cloned().map(Box::new);
-            let known = daemon.commands.get_or_insert_default();
-            known.by_name.extend(
-                config.commands.0.iter().map(|(name, command)| {
-                    (name.clone(), deployment.cluster.expand(node, command))
-                }),
-            );
-            (name, daemon)
-        });
+    let daemons = cluster.node_names().into_iter().enumerate();
+    let daemons = daemons.map(|(node, name)| {
+        let mut daemon = cluster.daemon_spec(node);
+        daemon.network = deployment.networks.get(node).cloned().map(Box::new);
+        let known = daemon.commands.get_or_insert_default();
+        known.by_name.extend(
+            config
+                .commands
+                .0
+                .iter()
+                .map(|(name, command)| (name.clone(), cluster.expand(node, command))),
+        );
+        (name, daemon)
+    });
     let daemons: BTreeMap<_, _> = daemons.insert_all();
     let known = daemons.values().find_map(|daemon| daemon.commands.as_ref()?.failpoints.as_deref());
     let is_supported = |name: &NodeCommandName| {
@@ -54,7 +55,7 @@ pub(crate) fn start_nemesis(
     let view = View {
         standard_commands: NodeCommandName::STANDARD.into_iter().filter(is_supported).collect(),
         nodes: config.node_names(),
-        groups: deployment.cluster.groups(),
+        groups: cluster.groups(),
         commands: config.commands.custom_names(),
         failpoints: known.map(FailpointCommands::all).unwrap_or_default(),
         ..View::default()
@@ -99,5 +100,6 @@ pub(crate) fn start_nemesis(
     );
     let mut driver = FaultDriver::new(nemesis, schedule, &file, view, update_view, clock, seed)?;
     driver.aims_at_live_nodes = config.faults.0.is_empty();
-    Ok(Some(driver.with_io_points(points)))
+    driver.io_points = Some(Arc::new(points));
+    Ok(Some(driver))
 }

@@ -1,7 +1,6 @@
 //! Turns panics of clients and nemesis drivers into values.
 
 use std::any::Any;
-use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 

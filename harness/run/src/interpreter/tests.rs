@@ -7,9 +7,7 @@ use std::sync::Mutex;
 use std::sync::atomic::AtomicUsize;
 
 use async_trait::async_trait;
-use labrys_history::{
-    Draft, Event, ManualClock, MonotonicClock, Process, RecordError, Recorder, Value,
-};
+use labrys_history::{Draft, Event, MonotonicClock, Process, RecordError, Recorder, Value};
 use labrys_workloads::clients::in_memory::{Breakage, InMemory};
 use labrys_workloads::clients::no_op::NoOp;
 use labrys_workloads::generator::{any, clients, from_iter, nemesis, repeat};
@@ -26,6 +24,15 @@ struct TokioClock(tokio::time::Instant);
 impl Clock for TokioClock {
     fn now_ns(&self) -> u64 {
         u64::try_from(self.0.elapsed().as_nanos()).expect("the elapsed time fits in 64 bits")
+    }
+}
+
+/// A clock that always reads 0.
+struct StoppedClock;
+
+impl Clock for StoppedClock {
+    fn now_ns(&self) -> u64 {
+        0
     }
 }
 
@@ -240,7 +247,7 @@ async fn the_same_seed_gives_one_thread_the_same_operations() {
 #[tokio::test(start_paused = true)]
 async fn consecutive_generators_share_processes_and_clients() {
     let script = Scripted::new(|op, _| async move { Outcome::Ok(op.value) });
-    let clock: Arc<dyn Clock> = Arc::new(ManualClock::at(0));
+    let clock: Arc<dyn Clock> = Arc::new(StoppedClock);
     let sink = Arc::new(MemorySink::new(Arc::clone(&clock)));
     let mut interpreter = Fixture::new(1, script.clone()).interpreter(sink.clone(), clock);
     for _ in 0..3 {
@@ -377,7 +384,7 @@ async fn failed_opens_back_off() {
 
 #[tokio::test(start_paused = true)]
 async fn invocation_and_completion_enclose_the_client_call() {
-    let clock: Arc<dyn Clock> = Arc::new(ManualClock::at(0));
+    let clock: Arc<dyn Clock> = Arc::new(StoppedClock);
     let sink = Arc::new(MemorySink::new(Arc::clone(&clock)));
     let seen = Arc::clone(&sink);
     let script = Scripted::new(move |op, process| {
@@ -584,7 +591,7 @@ impl EventSink for FailingSink {
 }
 
 async fn run_into_breaking_sink(at: u64, panics: bool) -> anyhow::Result<RunEnd> {
-    let clock: Arc<dyn Clock> = Arc::new(ManualClock::at(0));
+    let clock: Arc<dyn Clock> = Arc::new(StoppedClock);
     let sink = Arc::new(FailingSink { inner: MemorySink::new(Arc::clone(&clock)), at, panics });
     let mut interpreter = Fixture::new(10, NoOp).interpreter(sink, clock);
     let end = interpreter.run(&mut reads(1000), &Stop::new()).await;

@@ -10,7 +10,9 @@ use labrys_checker::invariants::NO_CRASHES;
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::run_directory::RunDirectory;
-use labrys_config::{InboundCut, NO_WORKLOAD, Sweep, TestConfig, TestbedKind, interrupt};
+use labrys_config::{
+    InboundCut, NO_WORKLOAD, Sweep, TestConfig, TestbedKind, interrupt, milliseconds,
+};
 use labrys_faults::plan::Plan;
 use labrys_faults::types::{Fault, Schedule, Target};
 use labrys_history::{Event, MonotonicClock, Recorder};
@@ -18,6 +20,7 @@ use labrys_programs::Session;
 use labrys_simulator::control::{self, Request};
 use labrys_workloads::generator::{BoxGenerator, GeneratorExt, any, from_iter};
 use labrys_workloads::{Workload, WorkloadOptions};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::fail_fast::{OnlineCheckerFn, await_violation};
@@ -31,7 +34,7 @@ use crate::interpreter::{
     Components, EventSink, Interpreter, InterpreterConfig, NemesisDriver, NoNemesis, Stop,
 };
 use crate::liveness::liveness;
-use crate::progress::Phase;
+use crate::progress::{Phase, Progress};
 use crate::suite::{FindSuite, Suite};
 use crate::under_test::{Cluster, Readiness, Unhealthy, wait_until_recovered, wait_until_stable};
 use crate::workload::{Generators, Source, after, ensure_healthy};
@@ -48,7 +51,7 @@ pub(super) const COMPARE_AND_SET: &str = "cas";
 /// makes them.
 const OBSERVE_EVERY: Duration = Duration::from_millis(100);
 
-/// The inputs of a run, which are fixed before the first node starts.
+/// What all phases of a run share. It is fixed before the first node starts.
 #[derive(Clone, Copy)]
 pub(super) struct Test<'a> {
     pub config: &'a TestConfig,
@@ -57,10 +60,14 @@ pub(super) struct Test<'a> {
     pub directory: &'a RunDirectory,
     pub online_checker: Option<&'a OnlineCheckerFn>,
     pub find_suite: FindSuite,
+    pub cluster: &'a Arc<Cluster>,
+    pub progress: &'a watch::Sender<Progress>,
+    pub stop: &'a Stop,
 }
 
 /// The components of a running test.
-pub(super) struct ActiveRun {
+pub(super) struct ActiveRun<'a> {
+    test: Test<'a>,
     recorder: Arc<Recorder>,
     pub interpreter: Interpreter,
     generator: BoxGenerator,
@@ -79,20 +86,19 @@ pub(super) struct ActiveRun {
     pub first_digests: Vec<String>,
 }
 
-impl ActiveRun {
+impl<'a> ActiveRun<'a> {
     pub fn start(
-        test: Test<'_>,
+        test: Test<'a>,
         deployment: &Deployment,
         commands: Option<Arc<dyn Suite>>,
         first_digests: Vec<String>,
-        stop: &Stop,
-    ) -> Result<ActiveRun> {
-        let Test { config, workload, plan: plan @ Plan { schedule, .. }, directory, .. } = test;
-        let compare_and_set = deployment.cluster.clients().offers(COMPARE_AND_SET);
+    ) -> Result<ActiveRun<'a>> {
+        let Test { config, workload, plan, directory, cluster, stop, .. } = test;
+        let schedule = &plan.schedule;
         let options = WorkloadOptions {
-            compare_and_set,
+            compare_and_set: cluster.clients().offers(COMPARE_AND_SET),
             reads_after_outages: true,
-            nodes: deployment.cluster.client_nodes().len(),
+            nodes: cluster.client_nodes().len(),
             ..config.workload_options()
         };
         let Generators {
@@ -100,10 +106,12 @@ impl ActiveRun {
             workload: Workload { generator, again, old_keys, final_generator },
             session,
         } = workload.start(&options, stop)?;
-        let version =
-            if config.has_machines() { None } else { deployment.cluster.installed_version() };
+        let version = if config.has_machines() {
+            None
+        } else {
+            labrys_catalog::system::version(&cluster.system)
+        };
         let (recorder, clock) = begin_history(test, version)?;
-        let is_supervised = config.capabilities().has_virtual_time;
         if config.testbed == TestbedKind::Attached {
             recorder.record(
                 Observation::Attached { watches_processes: config.hosts.process.is_some() }.draft(),
@@ -118,24 +126,22 @@ impl ActiveRun {
             Some(driver) => Arc::new(driver.clone()),
             None => Arc::new(NoNemesis),
         };
-        let sink: Arc<dyn EventSink> = recorder.clone();
         let end = Stop::new();
         let observer = tokio::spawn(observe(
-            Arc::clone(&deployment.cluster),
+            Arc::clone(cluster),
             faults.clone(),
-            Arc::clone(&sink),
+            recorder.clone(),
             end.clone(),
         ));
         let components = Components {
-            clients: deployment.cluster.clients(),
+            clients: cluster.clients(),
             nemesis: driver,
-            sink,
+            sink: recorder.clone(),
             clock: Arc::new(clock),
         };
         let interpreter_config = InterpreterConfig {
             client_threads: config.threads(),
-            nodes: deployment
-                .cluster
+            nodes: cluster
                 .client_nodes()
                 .into_iter()
                 .map(|(name, address)| (name.into(), address))
@@ -143,12 +149,12 @@ impl ActiveRun {
             operation_timeout: config.operation_timeout,
             seed: config.seed.fork("interpreter"),
         };
-        let cluster = Arc::clone(&deployment.cluster);
-        let disks = Arc::clone(&deployment.cluster);
-        let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
+        let watched = Arc::clone(cluster);
+        let disks = Arc::clone(cluster);
+        let ends_ms = milliseconds(config.time_limit);
         // A sweep injects its faults itself, one for each execution of the tests.
         let timed = if config.sweep == Sweep::OFF { schedule } else { &Schedule::default() };
-        let steps = PlannedFaults::new(timed, ends_ms, Arc::new(move || cluster.signals()))
+        let steps = PlannedFaults::new(timed, ends_ms, Arc::new(move || watched.signals()))
             // Preserving the spacing can skip faults, which is acceptable only for planned ones.
             .preserve_spacing(config.faults.0.is_empty())
             .closing_at(plan.closing_ms)
@@ -158,7 +164,7 @@ impl ActiveRun {
                 faults.as_ref().map(|driver| driver.due_times.clone()).unwrap_or_default(),
             )
             .within(OutageBudget::of(config))
-            .with_kept_faults(is_supervised.then_some(kept_faults));
+            .with_kept_faults(config.capabilities().has_virtual_time.then_some(kept_faults));
         let generator = match workload {
             Source::BuiltIn(entry) => entry.reading_after_restarts(
                 generator,
@@ -169,6 +175,7 @@ impl ActiveRun {
         };
         let skipped_faults = steps.skipped_faults();
         Ok(ActiveRun {
+            test,
             recorder,
             interpreter: Interpreter::new(&interpreter_config, components),
             generator: after(setup, any(vec![generator, steps.boxed()]).boxed()),
@@ -191,16 +198,11 @@ impl ActiveRun {
     }
 
     /// Runs the clients and the faults. Returns whether a violation has stopped them.
-    pub async fn run_main_phase(
-        &mut self,
-        test: Test<'_>,
-        cluster: &Cluster,
-        stop: &Stop,
-    ) -> Result<bool> {
-        let Test { config, .. } = test;
+    pub async fn run_main_phase(&mut self) -> Result<bool> {
+        let Test { config, cluster, online_checker, stop, .. } = self.test;
         let recorder = Arc::clone(&self.recorder);
         let violation = async {
-            match test.online_checker {
+            match online_checker {
                 // A sweep already checks the system after each of its points.
                 Some(online_checker) if config.sweep == Sweep::OFF => {
                     await_violation(
@@ -217,7 +219,7 @@ impl ActiveRun {
         set_latency(config, config.link_latency, config.sync_latency)?;
         let has_violation = tokio::select! {
             biased;
-            ended = self.run_clients(test, stop) => ended.map(|()| false)?,
+            ended = self.run_clients() => ended.map(|()| false)?,
             found = violation => found.map(|()| true)?,
         };
         if has_violation {
@@ -231,14 +233,15 @@ impl ActiveRun {
         Ok(has_violation)
     }
 
-    async fn run_clients(&mut self, test: Test<'_>, stop: &Stop) -> Result<()> {
+    async fn run_clients(&mut self) -> Result<()> {
+        let Test { config, plan, stop, .. } = self.test;
         let driven = async {
             let Some(commands) = &self.commands else { return Ok(None) };
-            if test.config.sweep == Sweep::OFF {
+            if config.sweep == Sweep::OFF {
                 stop.unless_requested(Arc::clone(commands).drive()).await
             } else if let Some(nemesis) = &self.faults {
                 stop.unless_requested(commands.sweep(
-                    &test.plan.schedule.faults,
+                    &plan.schedule.faults,
                     nemesis,
                     &*self.recorder,
                 ))
@@ -260,14 +263,10 @@ impl ActiveRun {
     }
 
     /// If the process was interrupted, records that and returns the message.
-    pub fn record_interrupt(
-        &self,
-        ran_for: Duration,
-        time_limit: Duration,
-    ) -> Result<Option<String>> {
+    pub fn record_interrupt(&self, ran_for: Duration) -> Result<Option<String>> {
         let Some(interrupted) = interrupt::received() else { return Ok(None) };
         let seconds = ran_for.as_secs_f64();
-        let limit = humantime::format_duration(time_limit);
+        let limit = humantime::format_duration(self.test.config.time_limit);
         // The simulator passes on every signal as SIGTERM.
         let interrupted =
             if control::is_inside() { "interrupted".to_owned() } else { interrupted.to_string() };
@@ -278,24 +277,21 @@ impl ActiveRun {
 
     /// Returns a warning for each fault that could not be undone on time.
     pub fn undo_errors(&self) -> Vec<String> {
-        self.faults.iter().flat_map(|faults| faults.undo_errors()).collect()
+        self.faults.iter().flat_map(FaultDriver::undo_errors).collect()
     }
 
     /// Undoes all active faults.
-    pub fn heal(&self, config: &TestConfig) -> Result<Readiness> {
+    pub fn heal(&self) -> Result<Readiness> {
         let Some(faults) = &self.faults else { return Ok(Ok(())) };
-        tokio::task::block_in_place(|| faults.heal(&*self.recorder, config.recovery_timeout()))
+        let within = self.test.config.recovery_timeout();
+        tokio::task::block_in_place(|| faults.heal(&*self.recorder, within))
     }
 
     /// Undoes the faults and waits for recovery. Returns whether the system recovered, how long the
     /// wait took, and the nemesis's error, if any.
-    async fn heal_and_wait(
-        &mut self,
-        cluster: &Cluster,
-        config: &TestConfig,
-        stop: &Stop,
-    ) -> Result<(Readiness, Duration, Option<anyhow::Error>)> {
-        let healed = self.heal(config);
+    async fn heal_and_wait(&mut self) -> Result<(Readiness, Duration, Option<anyhow::Error>)> {
+        let Test { config, cluster, stop, .. } = self.test;
+        let healed = self.heal();
         let recovering = Instant::now();
         // Whoever has interrupted the run may kill it soon.
         let out_of_time = async {
@@ -317,23 +313,17 @@ impl ActiveRun {
 
     /// Undoes the faults, waits for recovery, checks liveness, and records the results. Returns
     /// whether the system recovered, and the nemesis's error, if any.
-    pub async fn recover(
-        &mut self,
-        cluster: &Cluster,
-        config: &TestConfig,
-        stop: &Stop,
-        enter: &(dyn Fn(Phase) + Sync),
-    ) -> Result<(bool, Option<anyhow::Error>)> {
-        let (mut health, after, mut nemesis_error) =
-            self.heal_and_wait(cluster, config, stop).await?;
+    pub async fn recover(&mut self) -> Result<(bool, Option<anyhow::Error>)> {
+        let Test { config, cluster, stop, .. } = self.test;
+        let (mut health, after, mut nemesis_error) = self.heal_and_wait().await?;
         if config.inbound_cut != InboundCut::None
             && health.is_ok()
             && nemesis_error.is_none()
             && !stop.is_requested()
         {
-            enter(Phase::CheckingLiveness);
+            self.test.enter(Phase::CheckingLiveness);
             let seen = liveness(cluster, self.faults.as_ref(), config, stop).await;
-            (health, _, nemesis_error) = self.heal_and_wait(cluster, config, stop).await?;
+            (health, _, nemesis_error) = self.heal_and_wait().await?;
             match seen {
                 // If a node has exited in the meantime, the others may have had no majority, so the
                 // liveness result is dropped.
@@ -353,29 +343,20 @@ impl ActiveRun {
     /// Runs the workload again after the faults, and returns whether the system serves clients.
     /// This is tried even if a node stays down, so that its crash does not hide data loss on the
     /// others.
-    pub async fn run_again(
-        &mut self,
-        has_recovered: bool,
-        cluster: &Cluster,
-        stop: &Stop,
-    ) -> Result<bool> {
-        if !has_recovered && !cluster.is_half_alive().await? {
+    pub async fn run_again(&mut self, has_recovered: bool) -> Result<bool> {
+        if !has_recovered && !self.test.cluster.is_half_alive().await? {
             return Ok(false);
         }
         let [successes_before, ..] = self.interpreter.counters().now();
         self.interpreter.raise_operation_timeout(FINAL_READ_TIMEOUT);
-        self.interpreter.run(&mut self.again, stop).await?;
+        self.interpreter.run(&mut self.again, self.test.stop).await?;
         let [successes, ..] = self.interpreter.counters().now();
         Ok(has_recovered || successes > successes_before || self.session.is_some())
     }
 
     /// Performs the final reads.
-    pub async fn run_final_reads(
-        &mut self,
-        serves: bool,
-        has_recovered: bool,
-        stop: &Stop,
-    ) -> Result<()> {
+    pub async fn run_final_reads(&mut self, serves: bool, has_recovered: bool) -> Result<()> {
+        let stop = self.test.stop;
         let mut reads = std::mem::replace(&mut self.final_generator, from_iter([]).boxed());
         // The run cannot be valid any more, so it does not wait long. The nodes that do answer may
         // still show lost writes.
@@ -434,12 +415,12 @@ impl ActiveRun {
 
     /// Closes the history of a run that `error` has ended, after recording the observations of the
     /// nodes that are still reachable.
-    pub async fn abandon(&mut self, cluster: &Cluster, error: &anyhow::Error) -> Result<()> {
+    pub async fn abandon(&mut self, error: &anyhow::Error) -> Result<()> {
         if let Some((observer, _)) = self.observer.take() {
             observer.abort();
         }
         self.hosts.iter().try_for_each(|hosts| hosts.record())?;
-        let (observations, _of_lost_nodes) = cluster.remaining_observations().await?;
+        let (observations, _of_lost_nodes) = self.test.cluster.remaining_observations().await?;
         observations.into_iter().try_for_each(|observation| self.record(observation))?;
         self.record(Observation::FinalPhaseAbandoned(format!("{error:#}")))?;
         self.record(Observation::StoppedEarly { what: format!("{error:#}") })?;
@@ -447,8 +428,8 @@ impl ActiveRun {
     }
 
     /// Records how the nodes exited, and closes the history. Call it after teardown.
-    pub async fn close(&mut self, cluster: &Cluster) -> Result<()> {
-        for observation in cluster.closing_observations().await? {
+    pub async fn close(&mut self) -> Result<()> {
+        for observation in self.test.cluster.closing_observations().await? {
             self.record(observation)?;
         }
         record_what_was_not_simulated(&self.recorder)?;

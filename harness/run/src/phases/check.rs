@@ -11,7 +11,6 @@ use labrys_config::TestConfig;
 use labrys_config::error::Error;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::verdict::check_within_limits;
-use labrys_history::{ReadOptions, read_history};
 use labrys_programs::Model;
 use labrys_testbed::remove_data;
 use serde::{Deserialize, Serialize};
@@ -43,8 +42,7 @@ impl Recorded {
     }
 }
 
-/// Checks a run that [`run`](super::run) has left [unchecked](super::Ran::Unchecked), and writes
-/// its verdict.
+/// Checks a run that `run` has left [unchecked](super::Ran::Unchecked), and writes its verdict.
 pub fn check_later(
     config: &TestConfig,
     system: &System,
@@ -72,7 +70,7 @@ pub(super) fn conclude(
     recorded: Recorded,
 ) -> Result<RunOutcome> {
     let Recorded { stopped_early, mut warnings, error } = recorded;
-    let history = read_history(directory.history(), &ReadOptions::default())?.history;
+    let history = directory.read_history()?;
     let mut verdict = check_within_limits(config, own_checkers, &history)?;
     if let Some(Error { message, .. }) = &error
         && verdict.validity == Validity::Valid

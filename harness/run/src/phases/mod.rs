@@ -1,4 +1,4 @@
-//! [`run`]: executes one test, from building the testbed to the verdict.
+//! `run`: executes one test, from building the testbed to the verdict.
 //!
 //! The phases are: build the testbed, start the system, run the clients and the nemesis, undo all
 //! faults, wait for recovery, check liveness, run the final phase, collect the last observations,
@@ -42,7 +42,7 @@ use crate::suite::FindSuite;
 use crate::under_test::{Cluster, python_directory, set_up_and_start};
 use crate::workload::Source;
 
-/// How far [`run`] has taken a run.
+/// How far `run` has taken a run.
 #[derive(Clone, Debug)]
 #[allow(clippy::large_enum_variant, reason = "there is one for each run")]
 pub enum Ran {
@@ -71,20 +71,25 @@ const SLOW_CLIENTS_WARNING: &str = "not all client programs replied within --rec
 /// computed.
 const REPORT_EVERY: Duration = Duration::from_millis(200);
 
+/// What a test runs, and where.
+pub(crate) struct Setup {
+    pub config: TestConfig,
+    pub system: System,
+    /// Only the testbed of network namespaces needs them.
+    pub namespaces: Option<TestNamespaces>,
+    pub directory: RunDirectory,
+    pub find_suite: FindSuite,
+}
+
 /// Runs one test. An interrupt stops the clients early; the run is still checked, but cannot be
-/// valid. Only the testbed of network namespaces needs `namespaces`.
-pub async fn run(
-    config: &TestConfig,
-    system: &System,
-    namespaces: Option<&TestNamespaces>,
-    directory: &RunDirectory,
-    online_checker: Option<&OnlineCheckerFn>,
-    find_suite: FindSuite,
+/// valid.
+pub(crate) async fn run(
+    setup: Setup,
+    online_checker: Option<OnlineCheckerFn>,
     progress: watch::Sender<Progress>,
 ) -> Result<Ran> {
-    let result =
-        run_unmasked(config, system, namespaces, directory, online_checker, find_suite, progress)
-            .await;
+    let result = run_unmasked(&setup, online_checker.as_ref(), &progress).await;
+    let directory = &setup.directory;
     let package = python_directory(&directory.internal());
     if package.exists()
         && let Err(error) = std::fs::remove_dir_all(&package)
@@ -103,16 +108,12 @@ pub async fn run(
 }
 
 async fn run_unmasked(
-    config: &TestConfig,
-    system: &System,
-    namespaces: Option<&TestNamespaces>,
-    directory: &RunDirectory,
+    setup: &Setup,
     online_checker: Option<&OnlineCheckerFn>,
-    find_suite: FindSuite,
-    progress: watch::Sender<Progress>,
+    progress: &watch::Sender<Progress>,
 ) -> Result<Ran> {
+    let Setup { config, system, namespaces, directory, .. } = setup;
     tracing::info!("{}", Phase::SettingUp);
-    progress.send_modify(|progress| progress.phase = Phase::SettingUp);
     let unpacked = system.unpacked(&directory.system());
     let system = &unpacked.with_context(|| directory.system().display().to_string())?;
     let located = |name: &str| name.replace("{system}", &system.directory.to_string_lossy());
@@ -126,16 +127,25 @@ async fn run_unmasked(
     };
     let plan = planned(config)?;
     let mut deployment = tokio::task::block_in_place(|| {
-        Deployment::build(config, system, &workload, &plan.schedule, namespaces, directory)
+        Deployment::build(config, system, &workload, &plan.schedule, namespaces.as_ref(), directory)
     })?;
     if let Source::Program(program) = &mut workload {
         program.environment = deployment.cluster.workload_environment()?;
     }
     let stop = Stop::new();
     let watcher = tokio::spawn(stop_on_interrupt(stop.clone()));
-    let test =
-        Test { config, workload: &workload, plan: &plan, directory, online_checker, find_suite };
-    let result = run_on(&mut deployment, test, checkers, progress, &stop).await;
+    let test = Test {
+        config,
+        workload: &workload,
+        plan: &plan,
+        directory,
+        online_checker,
+        find_suite: setup.find_suite,
+        cluster: &Arc::clone(&deployment.cluster),
+        progress,
+        stop: &stop,
+    };
+    let result = run_on(&mut deployment, test, checkers).await;
     watcher.abort();
     let was_valid = result.as_ref().is_ok_and(
         |ran| matches!(ran, Ran::Checked(outcome) if outcome.verdict.validity == Validity::Valid),
@@ -198,18 +208,16 @@ async fn run_on(
     deployment: &mut Deployment,
     test: Test<'_>,
     own_checkers: Vec<Arc<dyn Checker>>,
-    progress: watch::Sender<Progress>,
-    stop: &Stop,
 ) -> Result<Ran> {
-    let Test { config, directory, .. } = test;
+    let Test { config, directory, progress, .. } = test;
     progress.send_modify(|progress| progress.time_limit = config.time_limit);
     let recorded = if config.is_standalone_command() {
-        enter(&progress, Phase::Running);
-        standalone::record(&deployment.cluster, test, stop).await?
+        test.enter(Phase::Running);
+        standalone::record(test).await?
     } else {
-        record_or_salvage(deployment, test, &progress, stop).await?
+        record_or_salvage(deployment, test).await?
     };
-    enter(&progress, Phase::Checking);
+    test.enter(Phase::Checking);
     // Mask before the check: a verdict quotes shortened errors, and a secret that was cut short
     // could no longer be recognized.
     tokio::task::block_in_place(|| directory.mask_secrets(&directory.history()))?;
@@ -223,23 +231,18 @@ async fn run_on(
     Ok(Ran::Checked(checked.await??))
 }
 
-async fn record_or_salvage(
-    deployment: &mut Deployment,
-    test: Test<'_>,
-    progress: &watch::Sender<Progress>,
-    stop: &Stop,
-) -> Result<Recorded> {
-    let mut active = begin(deployment, test, progress, stop).await?;
-    match record(&mut active, deployment, test, progress, stop).await {
+async fn record_or_salvage(deployment: &mut Deployment, test: Test<'_>) -> Result<Recorded> {
+    let mut active = begin(deployment, test).await?;
+    match record(&mut active, deployment, test).await {
         Err(error) if ErrorKind::of(&error) != ErrorKind::Usage => {
             tokio::task::block_in_place(|| {
                 deployment.testbed.machines.iter().for_each(|machines| machines.settle())
             });
-            let closed = active.abandon(&deployment.cluster, &error).await;
-            let warnings: Vec<_> = closed
+            let closed = active.abandon(&error).await;
+            let warnings = closed
                 .err()
+                .iter()
                 .map(|error| format!("closing the history: {error:#}"))
-                .into_iter()
                 .collect();
             Ok(Recorded { stopped_early: None, warnings, error: Some(error.into()) })
         }
@@ -247,27 +250,24 @@ async fn record_or_salvage(
     }
 }
 
-fn enter(progress: &watch::Sender<Progress>, phase: Phase) {
-    tracing::info!("{phase}");
-    progress.send_modify(|progress| progress.phase = phase);
+impl Test<'_> {
+    fn enter(&self, phase: Phase) {
+        tracing::info!("{phase}");
+        self.progress.send_modify(|progress| progress.phase = phase);
+    }
 }
 
 /// Starts the nodes and the clients, and begins the history.
-async fn begin(
-    deployment: &mut Deployment,
-    test: Test<'_>,
-    progress: &watch::Sender<Progress>,
-    stop: &Stop,
-) -> Result<ActiveRun> {
-    let Test { config, plan, .. } = test;
+async fn begin<'a>(deployment: &mut Deployment, test: Test<'a>) -> Result<ActiveRun<'a>> {
+    let Test { config, plan, cluster, progress, stop, .. } = test;
     let mut warnings = unplanned_faults(plan);
     // Show this warning now, because a missing file may keep a node from starting.
     progress.send_modify(|progress| progress.warnings.extend(deployment.upload_warning.take()));
-    enter(progress, Phase::Starting);
+    test.enter(Phase::Starting);
     let starting = Instant::now();
     let show = |step| progress.send_modify(|progress| progress.slow_step = step);
-    let started = set_up_and_start(&deployment.cluster, config.recovery_timeout());
-    deployment.cluster.with_progress(started, |step| show(Some(step))).await.map_err(|error| {
+    let started = set_up_and_start(cluster, config.recovery_timeout());
+    cluster.with_progress(started, |step| show(Some(step))).await.map_err(|error| {
         // Somebody else may be about to start an attached cluster again.
         if config.testbed == TestbedKind::Attached {
             ErrorKind::Unavailable(Obstacle::Unready).wrap(error)
@@ -284,18 +284,17 @@ async fn begin(
         () = tokio::time::sleep(config.recovery_timeout()) => {
             warnings.push(SLOW_CLIENTS_WARNING.to_owned());
         }
-        () = deployment.cluster.start_clients(config.threads(), config.recovery_timeout()) => {}
+        () = cluster.start_clients(config.threads(), config.recovery_timeout()) => {}
         () = stop.requested() => {}
     }
-    let first_digests = deployment.cluster.first_digests(config.recovery_timeout()).await?;
+    let first_digests = cluster.first_digests(config.recovery_timeout()).await?;
     if config.capabilities().sees_messages {
-        deployment.cluster.log_messages()?;
+        cluster.log_messages()?;
     }
     if config.has_command() && config.system != NO_SYSTEM && config.capabilities().is_local {
-        deployment.cluster.publish_ports().await?;
+        cluster.publish_ports().await?;
     }
-    let commands =
-        config.has_command().then(|| (test.find_suite)(config, &deployment.cluster)).transpose()?;
+    let commands = config.has_command().then(|| (test.find_suite)(config, cluster)).transpose()?;
     if let Some(commands) = &commands
         && stop.unless_requested(commands.begin(test.directory, &mut warnings)).await?
             == Some(false)
@@ -303,16 +302,15 @@ async fn begin(
         stop.request();
     }
     tokio::task::block_in_place(|| deployment.prepare_machines())?;
-    let active = ActiveRun::start(test, deployment, commands, first_digests, stop)?;
-    let client_nodes =
-        deployment.cluster.client_nodes().into_iter().map(|(name, _)| name).collect();
+    let active = ActiveRun::start(test, deployment, commands, first_digests)?;
+    let client_nodes = cluster.client_nodes().into_iter().map(|(name, _)| name).collect();
     active.record(announce(config, plan, client_nodes, start_time)?)?;
     if config.clock_by == ClockControl::Libfaketime
-        || only_steps_wall_clocks(config, &deployment.cluster.system, &plan.schedule)
+        || only_steps_wall_clocks(config, &cluster.system, &plan.schedule)
     {
         active.record(Observation::MonotonicClocksSpared)?;
     }
-    if config.workload == register::NAME && deployment.cluster.lacks_unannounced(COMPARE_AND_SET) {
+    if config.workload == register::NAME && cluster.lacks_unannounced(COMPARE_AND_SET) {
         let system = &config.system;
         warnings.push(format!(
             "the clients of {system} have no `{COMPARE_AND_SET}`: registers are only read and \
@@ -327,16 +325,13 @@ async fn begin(
 
 /// Runs the clients and the faults, and then the final phases. Completes the history.
 async fn record(
-    active: &mut ActiveRun,
+    active: &mut ActiveRun<'_>,
     deployment: &mut Deployment,
     test: Test<'_>,
-    progress: &watch::Sender<Progress>,
-    stop: &Stop,
 ) -> Result<Recorded> {
-    let Test { config, plan, .. } = test;
-    let enter = |phase| enter(progress, phase);
+    let Test { config, plan, cluster, progress, .. } = test;
     let mut warnings = Vec::new();
-    enter(Phase::Running);
+    test.enter(Phase::Running);
     tracing::info!(
         seed = config.seed.0,
         faults = plan.schedule.faults.len(),
@@ -347,35 +342,35 @@ async fn record(
         tokio::spawn(report_progress(
             progress.clone(),
             active.interpreter.counters(),
-            Arc::clone(&deployment.cluster),
+            Arc::clone(cluster),
             active.faults.clone(),
         ))
     });
     let started = Instant::now();
-    let result = active.run_main_phase(test, &deployment.cluster, stop).await;
+    let result = active.run_main_phase().await;
     let ran_for = started.elapsed();
     reporter.inspect(|reporter| reporter.abort());
     let has_violation = result?;
     active.record_skipped_faults()?;
-    if let Some(count) = deployment.cluster.clients().retried_writes() {
+    if let Some(count) = cluster.clients().retried_writes() {
         active.record(Observation::RetriedWrites(count))?;
     }
 
     warnings.extend(active.undo_errors());
     let nemesis_error = if has_violation {
-        active.heal(config).err()
+        active.heal().err()
     } else {
-        run_final_phases(active, deployment, config, progress, stop, &mut warnings).await?
+        run_final_phases(active, test, &mut warnings).await?
     };
 
-    enter(Phase::TearingDown);
+    test.enter(Phase::TearingDown);
     warnings.extend(active.stop_observing().await?);
     active.record_external_exits(deployment)?;
-    if deployment.cluster.has_disk_faults() {
-        warnings.extend(deployment.cluster.unprotected_data());
+    if cluster.has_disk_faults() {
+        warnings.extend(cluster.unprotected_data());
     }
     warnings.extend(deployment.tear_down().await);
-    let stopped_early = active.record_interrupt(ran_for, config.time_limit)?;
+    let stopped_early = active.record_interrupt(ran_for)?;
     if let Some(error) = &nemesis_error {
         let reason = labrys_sanitize::secrets::mask(&format!("{error:#}"));
         active.record(Observation::check_result(
@@ -384,34 +379,29 @@ async fn record(
             &reason,
         ))?;
     }
-    active.close(&deployment.cluster).await?;
+    active.close().await?;
 
     Ok(Recorded { stopped_early, warnings, error: nemesis_error.map(Into::into) })
 }
 
 /// Waits for the recovery, and reads the final state. Returns the nemesis's error, if any.
 async fn run_final_phases(
-    active: &mut ActiveRun,
-    deployment: &Deployment,
-    config: &TestConfig,
-    progress: &watch::Sender<Progress>,
-    stop: &Stop,
+    active: &mut ActiveRun<'_>,
+    test: Test<'_>,
     warnings: &mut Vec<String>,
 ) -> Result<Option<anyhow::Error>> {
-    let enter = |phase| enter(progress, phase);
-    enter(Phase::Recovering);
-    let (has_recovered, nemesis_error) =
-        active.recover(&deployment.cluster, config, stop, &enter).await?;
-    enter(Phase::FinalReads);
-    let serves = active.run_again(has_recovered, &deployment.cluster, stop).await?;
+    let Test { config, cluster, stop, .. } = test;
+    test.enter(Phase::Recovering);
+    let (has_recovered, nemesis_error) = active.recover().await?;
+    test.enter(Phase::FinalReads);
+    let serves = active.run_again(has_recovered).await?;
     if serves {
         // Compare the replicas after new writes, which some need in order to catch up, but before
         // the updates of old keys, which could repair a divergence.
         if has_recovered && !stop.is_requested() {
             let leaves_data = labrys_workloads::entry(&config.workload)
-                .is_ok_and(|entry| entry.clients == labrys_workloads::register::NAME);
-            let (digests, not_compared) = deployment
-                .cluster
+                .is_ok_and(|entry| entry.clients == register::NAME);
+            let (digests, not_compared) = cluster
                 .compare_replicas(&active.first_digests, leaves_data, config.recovery_timeout())
                 .await?;
             warnings.extend(not_compared);
@@ -419,8 +409,8 @@ async fn run_final_phases(
         }
         active.interpreter.run(&mut active.old_keys, stop).await?;
     }
-    active.run_final_reads(serves, has_recovered, stop).await?;
-    for observation in deployment.cluster.final_observations().await? {
+    active.run_final_reads(serves, has_recovered).await?;
+    for observation in cluster.final_observations().await? {
         active.record(observation)?;
     }
     Ok(nemesis_error)
@@ -435,8 +425,7 @@ async fn report_progress(
     let started = Instant::now();
     let mut ticker = tokio::time::interval(REPORT_EVERY);
     let mut before: Vec<u64> = Vec::new();
-    let window =
-        usize::try_from(Duration::from_secs(1).as_millis() / REPORT_EVERY.as_millis()).unwrap_or(1);
+    let window = (1_000 / REPORT_EVERY.as_millis()) as usize;
     loop {
         ticker.tick().await;
         let counts = counters.now();
@@ -448,7 +437,7 @@ async fn report_progress(
             [progress.ok, progress.fail, progress.info] = counts;
             progress.operations_per_s = completed - second_ago;
             progress.leaders = cluster.primaries();
-            progress.faults = faults.as_ref().map(|faults| faults.active()).unwrap_or_default();
+            progress.faults = faults.iter().flat_map(FaultDriver::active).collect();
         });
     }
 }

@@ -10,25 +10,20 @@ use labrys_checker::observer::Observation;
 use super::active::{Test, begin_history, record_what_was_not_simulated};
 use super::check::Recorded;
 use crate::faults::announce;
-use crate::interpreter::Stop;
-use crate::under_test::Cluster;
 
-/// Runs the command, or those of a template, and completes the history. `cluster` only provides
-/// their host and directory.
-pub(super) async fn record(
-    cluster: &Arc<Cluster>,
-    test: Test<'_>,
-    stop: &Stop,
-) -> Result<Recorded> {
+/// Runs the command, or those of a template, and completes the history. The cluster only
+/// provides their host and directory.
+pub(super) async fn record(test: Test<'_>) -> Result<Recorded> {
+    let Test { config, cluster, stop, .. } = test;
     let mut recorded = Recorded::default();
     cluster.publish_host_names()?;
     std::fs::create_dir_all(cluster.data_directory(0))?;
-    let commands = (test.find_suite)(test.config, cluster)?;
+    let commands = (test.find_suite)(config, cluster)?;
     let may_go_on =
         stop.unless_requested(commands.begin(test.directory, &mut recorded.warnings)).await?;
     let (recorder, _) = begin_history(test, None)?;
     commands.record_in(&recorder)?;
-    recorder.record(announce(test.config, test.plan, Vec::new(), Duration::ZERO)?.draft())?;
+    recorder.record(announce(config, test.plan, Vec::new(), Duration::ZERO)?.draft())?;
     if may_go_on == Some(true) {
         stop.unless_requested(Arc::clone(&commands).drive()).await?;
         recorder.record(Observation::recovery(0, None).draft())?;

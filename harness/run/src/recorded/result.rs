@@ -11,7 +11,7 @@ use labrys_config::error::{ErrorKind, chain};
 use labrys_config::files::from_here;
 use labrys_config::inventory::Obstacle;
 use labrys_config::run_directory::RunDirectory;
-use labrys_history::{History, ReadOptions, read_history};
+use labrys_history::History;
 use labrys_reports::scope;
 use labrys_reports::{Inputs, RunDescription, ci};
 use labrys_sort::SharedSort as _;
@@ -148,19 +148,19 @@ pub struct RunResult {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub assumptions: Vec<String>,
     /// Time from the start of the run to the event that completes the first violation.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub detected_after_s: Option<f64>,
     /// The checker that found the first violation.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub detected_by: Option<String>,
     /// The run directory, if one was written and kept.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub run_directory: Option<PathBuf>,
     /// The run that shows each violation, if the result stands for several runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shown_in: Vec<(ViolationId, PathBuf)>,
     /// Why there is no verdict.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// The name of the first anomaly, e.g. `Stale read`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -169,7 +169,7 @@ pub struct RunResult {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_usage_error: bool,
     /// What to wait for, if `error` may be temporary.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<Obstacle>,
     /// Whether the run is unknown only because no fault overlapped an operation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -181,7 +181,7 @@ pub struct RunResult {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_not_started_on_real_nodes: bool,
     /// What the sweep has tried, if the result stands for one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub sweep: Option<SweepProgress>,
 }
 
@@ -384,14 +384,13 @@ impl fmt::Display for RunResult {
             (None, Some(Validity::Valid)) => write!(formatter, "valid, {}", self.reason),
             (None, Some(Validity::Unknown(_))) => write!(formatter, "unknown: {}", self.reason),
             (None, Some(Validity::Invalid)) => {
-                let after = self.detected_after_s.map(|seconds| format!(" after {seconds:.1} s"));
-                let violation = self.violates.first().map(|violation| format!(": {violation}"));
-                write!(
-                    formatter,
-                    "invalid{}{}",
-                    after.unwrap_or_default(),
-                    violation.unwrap_or_default()
-                )?;
+                formatter.write_str("invalid")?;
+                if let Some(seconds) = self.detected_after_s {
+                    write!(formatter, " after {seconds:.1} s")?;
+                }
+                if let Some(violation) = self.violates.first() {
+                    write!(formatter, ": {violation}")?;
+                }
                 if self.violates.len() > 1 {
                     write!(formatter, " (and {} more)", self.violates.len() - 1)?;
                 }
@@ -478,7 +477,7 @@ pub fn violations(verdict: &Verdict) -> impl Iterator<Item = (ViolationId, &Evid
 pub fn evidence(run_directory: &Path, violation: &ViolationId) -> Option<String> {
     let directory = RunDirectory::open(run_directory).ok()?;
     let verdict = directory.read_verdict().ok()?;
-    let history = read_history(directory.history(), &ReadOptions::default()).ok()?.history;
+    let history = directory.read_history().ok()?;
     let run =
         RunDescription { history: from_here(directory.history()), ..RunDescription::default() };
     let (_, evidence) = violations(&verdict).find(|(id, _)| id == violation)?;

@@ -9,13 +9,13 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use labrys_checker::observer::applied_faults;
 use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
 use labrys_config::error::usage;
 use labrys_config::files::{from_here, write_file};
 use labrys_config::run_directory::RunDirectory;
-use labrys_config::{RecordedViolation, TestConfig, TestbedKind};
+use labrys_config::{TestConfig, TestbedKind};
 use labrys_history::History;
 use labrys_reports::ci::{Case, Suite};
 use labrys_reports::runs::{Links, RunSummary};
@@ -55,10 +55,7 @@ pub struct RecordedRun<'a> {
 
 impl<'a> RecordedRun<'a> {
     /// Loads the run of `config`.
-    pub fn read(
-        config: &'a TestConfig,
-        directory: &'a RunDirectory,
-    ) -> anyhow::Result<RecordedRun<'a>> {
+    pub fn read(config: &'a TestConfig, directory: &'a RunDirectory) -> Result<RecordedRun<'a>> {
         Ok(RecordedRun {
             config,
             directory,
@@ -84,7 +81,7 @@ impl<'a> RecordedRun<'a> {
     }
 
     /// Writes its report.
-    pub fn write_report(&self) -> anyhow::Result<()> {
+    pub fn write_report(&self) -> Result<()> {
         write_report(self.config, self.directory, &self.inputs()).map(drop)
     }
 
@@ -107,7 +104,7 @@ pub fn conclude(
     directory: &RunDirectory,
     passed: Verdict,
     check: CheckVerdict,
-) -> anyhow::Result<RunResult> {
+) -> Result<RunResult> {
     let mut verdict = Verdict { validity: check.validity, ..passed };
     verdict.checks.push(check);
     directory.write_verdict(&verdict)?;
@@ -121,11 +118,7 @@ pub fn describe(config: &TestConfig, directory: &RunDirectory) -> RunDescription
     let table: toml::Table = config.to_toml().parse().unwrap_or_default();
     let plain =
         |value: &toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let kernel = fs::read_to_string("/proc/sys/kernel/osrelease")
-        .as_deref()
-        .unwrap_or("unknown")
-        .trim()
-        .to_owned();
+    let kernel = fs::read_to_string("/proc/sys/kernel/osrelease");
     RunDescription {
         history: from_here(directory.history()),
         started: directory.started(),
@@ -135,7 +128,7 @@ pub fn describe(config: &TestConfig, directory: &RunDirectory) -> RunDescription
         configuration: table.iter().map(|(name, value)| (name.clone(), plain(value))).collect(),
         versions: vec![
             ("labrys".to_owned(), env!("CARGO_PKG_VERSION").to_owned()),
-            ("kernel".to_owned(), kernel),
+            ("kernel".to_owned(), kernel.as_deref().unwrap_or("unknown").trim().to_owned()),
         ],
         ..describe_config(config)
     }
@@ -189,7 +182,7 @@ pub fn write_report(
     config: &TestConfig,
     directory: &RunDirectory,
     inputs: &Inputs<'_>,
-) -> anyhow::Result<PathBuf> {
+) -> Result<PathBuf> {
     let run = RunDescription {
         logs: node_logs(directory),
         cause: read_optional(&directory.cause())?,
@@ -299,8 +292,8 @@ pub fn find(root: &Path) -> Vec<RunSummary> {
 }
 
 /// Reads a JSON file that not every run has.
-pub fn read_optional<T: DeserializeOwned>(file: &Path) -> anyhow::Result<Option<T>> {
-    let read = || -> anyhow::Result<Option<T>> {
+pub fn read_optional<T: DeserializeOwned>(file: &Path) -> Result<Option<T>> {
+    let read = || -> Result<Option<T>> {
         match fs::symlink_metadata(file) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             metadata => ensure!(metadata?.is_file(), "it is not a regular file"),
@@ -359,31 +352,25 @@ pub fn recorded(path: &Path) -> Option<RunSummary> {
 
 /// Returns whether a run has written to its directory recently.
 pub fn is_running(directory: &RunDirectory) -> bool {
-    let age = |file: &PathBuf| {
-        Some(
-            SystemTime::now()
-                .duration_since(fs::metadata(file).ok()?.modified().ok()?)
-                .unwrap_or_default(),
-        )
+    let is_recent = |file: &PathBuf| {
+        let modified = fs::metadata(file).and_then(|metadata| metadata.modified());
+        modified.is_ok_and(|at| at.elapsed().unwrap_or_default() < IDLE_LIMIT)
     };
-    [directory.config(), directory.history(), directory.log()]
-        .iter()
-        .filter_map(age)
-        .any(|age| age < IDLE_LIMIT)
+    [directory.config(), directory.history(), directory.log()].iter().any(is_recent)
 }
 
 /// Writes `root/index.html` for `runs`, and returns its path.
 ///
 /// # Errors
 /// The file cannot be written, or it exists and was not written by Labrys.
-pub fn write_index(root: &Path, runs: &[RunSummary]) -> anyhow::Result<PathBuf> {
+pub fn write_index(root: &Path, runs: &[RunSummary]) -> Result<PathBuf> {
     let file = index_file(root)?;
     write_file(&file, labrys_reports::runs::index(&title(root), runs, Links::Files))?;
     Ok(file)
 }
 
 /// Returns the path of the index of `root`. Fails if the user has a page there.
-pub fn index_file(root: &Path) -> anyhow::Result<PathBuf> {
+pub fn index_file(root: &Path) -> Result<PathBuf> {
     let file = root.join("index.html");
     let mut start = Vec::new();
     let exists = file.is_file()
@@ -405,16 +392,14 @@ pub fn title(root: &Path) -> String {
 
 /// Moves a run from a temporary directory to the output directory of `config`, and writes its
 /// report. Returns its new path.
-pub fn keep(config: &TestConfig, result: &RunResult) -> anyhow::Result<std::path::PathBuf> {
-    let kept =
-        RunDirectory::create(&config.out, &config.name, std::time::SystemTime::now(), config.seed)?;
+pub fn keep(config: &TestConfig, result: &RunResult) -> Result<PathBuf> {
+    let kept = RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?;
     kept.replace_with(result.directory()?.path())
         .with_context(|| format!("keeping a run that is {result}"))?;
-    let violation = result.violates.first().map(|first| RecordedViolation::of(&first.id));
-    write_file(
-        &kept.config(),
-        violation.map_or(config.to_toml(), |violation| violation.added_to(&config.to_toml())),
-    )?;
+    match result.violates.first() {
+        Some(first) => kept.write_regression_test(config, &first.id)?,
+        None => write_file(&kept.config(), config.to_toml())?,
+    }
     RecordedRun::read(config, &kept)?.write_report()?;
     Ok(kept.path().to_owned())
 }

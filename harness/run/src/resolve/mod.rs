@@ -7,7 +7,7 @@ use labrys_catalog::load::{find, for_workload, is_built_in};
 use labrys_catalog::system::System;
 use labrys_config::{
     ClockControl, Concurrency, ConfigError, NO_SYSTEM, NO_WORKLOAD, Sweep, TestConfig, TestOptions,
-    TestbedKind, invalid,
+    TestbedKind, invalid, name_of,
 };
 use labrys_faults::types::{DiskKind, Family};
 use labrys_seed::Seed;
@@ -32,8 +32,10 @@ pub fn resolve(
         options.nodes = options.nodes.or(machines);
         options.nemesis.get_or_insert_with(|| vec!["none".to_owned()]);
     }
-    if options.capabilities().has_virtual_time {
-        default_date(&mut options);
+    if options.capabilities().has_virtual_time && options.date.as_ref().is_none_or(String::is_empty)
+    {
+        options.date =
+            Some(humantime::format_rfc3339(labrys_simulator::next_midnight()).to_string());
     }
     let has_own_kinds = options.nemesis.is_some();
     let mut options = options.or(system.description.defaults.clone());
@@ -73,10 +75,11 @@ pub fn resolve(
     // libfaketime, because the library has no effect on many programs and breaks the timers of
     // others.
     let has_own_clock = system.description.clock_arguments.is_some();
-    let is_local = options.testbed.is_none_or(|testbed| testbed == TestbedKind::Netns);
-    let names = options.nemesis.iter().flatten();
-    let has_clock_faults = names
-        .into_iter()
+    let is_local = options.testbed.unwrap_or_default() == TestbedKind::Netns;
+    let has_clock_faults = options
+        .nemesis
+        .iter()
+        .flatten()
         .any(|name| labrys_faults::plan::FaultKind::name_in(name).starts_with("clock"))
         || options.faults.as_ref().is_some_and(|faults| faults.families().contains(&Family::Clock));
     defaults.clock_by =
@@ -120,8 +123,7 @@ pub fn can_sweep(options: &TestOptions, system: &System) -> bool {
 /// Returns the default of `--require-effect` for the user's `--nemesis`: every kind, except those
 /// that only `all` selects.
 fn named_kinds(nemesis: &[String]) -> Vec<String> {
-    let names =
-        nemesis.iter().map(|entry| entry.split_once('=').map_or(entry.as_str(), |(name, _)| name));
+    let names = nemesis.iter().map(|entry| name_of(entry));
     if names.clone().any(|name| name == "all") {
         names.filter(|name| *name != "all").map(str::to_owned).collect()
     } else {
@@ -187,20 +189,11 @@ fn default_sweep(options: &mut TestOptions, system: &System) -> Result<(), Confi
     if !is_possible {
         return Err(invalid(
             "sweep",
-            "it needs `labrys sim`, a system with roles, and a command that is not a template"
-                .to_owned(),
+            "it needs `labrys sim`, a system with roles, and a command that is not a template",
         ));
     }
     options.nemesis.get_or_insert_with(|| vec!["none".to_owned()]);
     Ok(())
-}
-
-/// Gives `date` its default, unless it is set.
-fn default_date(options: &mut TestOptions) {
-    if options.date.as_ref().is_none_or(String::is_empty) {
-        options.date =
-            Some(humantime::format_rfc3339(labrys_simulator::next_midnight()).to_string());
-    }
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result};
-use labrys_catalog::system::System;
 use labrys_checker::verdict::Validity;
 use labrys_config::TestConfig;
 use labrys_config::error::Error;
@@ -12,7 +11,6 @@ use labrys_config::output::MOVED_OUT;
 use labrys_config::run_directory::RunDirectory;
 use labrys_sanitize::secrets::MaskingWriter;
 use labrys_simulator::control::{self, Request};
-use labrys_testbed::namespaces::TestNamespaces;
 use tokio::sync::watch;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
@@ -20,19 +18,14 @@ use tracing_subscriber::prelude::*;
 use super::child::{Message, tell, with_progress};
 use super::online_checker::OnlineChecker;
 use super::{RunRequest, visibility};
-use crate::phases::{self, Ran, RunOutcome};
+use crate::phases::{self, Ran, RunOutcome, Setup};
 use crate::progress::Progress;
-use crate::suite::FindSuite;
 
-/// Like [`perform`], but hides Labrys's output directories from the programs under test.
-pub(super) fn perform_with_output_hidden(
-    request: &RunRequest,
-    config: &TestConfig,
-    system: &System,
-    namespaces: &TestNamespaces,
-    directory: &RunDirectory,
-    find_suite: FindSuite,
-) -> Result<Ran> {
+/// Like [`perform`], but hides Labrys's output directories from the programs under test, if they
+/// run in namespaces.
+pub(super) fn perform_with_output_hidden(request: &RunRequest, mut setup: Setup) -> Result<Ran> {
+    let Some(namespaces) = setup.namespaces.clone() else { return perform(request, setup) };
+    let Setup { config, system, directory, .. } = &setup;
     let here = std::env::current_dir()?;
     let named = visibility::named(&here, config, system);
     let named: Vec<_> = named.iter().filter_map(|path| path.canonicalize().ok()).collect();
@@ -47,14 +40,12 @@ pub(super) fn perform_with_output_hidden(
             .any(|path| here.join(path).parent().is_some_and(|parent| parent.starts_with(output)))
     });
 
-    let out = directory.path().ancestors().nth(2).context("a run lies in OUT/NAME")?;
-    namespaces.bind(out, Path::new(MOVED_OUT))?;
-    let moved =
-        RunDirectory::open(&Path::new(MOVED_OUT).join(directory.path().strip_prefix(out)?))?;
-    let config = TestConfig { out: MOVED_OUT.into(), ..config.clone() };
-    let ran = namespaces.while_covering(&hidden, || {
-        perform(request, config, system.clone(), Some(namespaces.clone()), moved, find_suite)
-    })?;
+    let out = directory.out()?.to_owned();
+    namespaces.bind(&out, Path::new(MOVED_OUT))?;
+    let moved = Path::new(MOVED_OUT).join(directory.path().strip_prefix(&out)?);
+    setup.directory = RunDirectory::open(&moved)?;
+    setup.config.out = MOVED_OUT.into();
+    let ran = namespaces.while_covering(&hidden, || perform(request, setup))?;
 
     let restore_paths = |text: &mut String| *text = text.replace(MOVED_OUT, &out.to_string_lossy());
     match ran.map_err(Error::from) {
@@ -70,15 +61,9 @@ pub(super) fn perform_with_output_hidden(
 }
 
 /// Performs a run. Must be called at most once per process.
-pub(super) fn perform(
-    request: &RunRequest,
-    config: TestConfig,
-    system: System,
-    namespaces: Option<TestNamespaces>,
-    directory: RunDirectory,
-    find_suite: FindSuite,
-) -> Result<Ran> {
-    start_log(&directory)?;
+pub(super) fn perform(request: &RunRequest, setup: Setup) -> Result<Ran> {
+    let Setup { config, system, directory, .. } = &setup;
+    start_log(directory)?;
     // On virtual time, only one thread runs at a time, so further ones would only cost system
     // calls.
     let has_virtual_time = config.capabilities().has_virtual_time;
@@ -86,27 +71,16 @@ pub(super) fn perform(
     if has_virtual_time {
         builder.worker_threads(1);
     }
-    if crate::machines::route_clients(&config, &system)? {
+    if crate::machines::route_clients(config, system)? {
         // Each client, and the observer of each node, may now block a thread while it connects.
         builder.worker_threads((config.threads() + config.nodes + 2).min(256));
     }
     let runtime = builder.enable_all().build()?;
     let (sender, progress) = watch::channel(Progress::default());
-    let online_checker = online_checker_of(request, &config, &directory);
+    let online_checker = online_checker_of(request, config, directory);
     // From the main thread, every handoff to another task would be a system call, which makes the
     // interpreter five times slower.
-    let run = runtime.spawn(async move {
-        phases::run(
-            &config,
-            &system,
-            namespaces.as_ref(),
-            &directory,
-            online_checker.as_ref(),
-            find_suite,
-            sender,
-        )
-        .await
-    });
+    let run = runtime.spawn(phases::run(setup, online_checker, sender));
     let mut warned = 0;
     let mut report = || {
         let now = progress.borrow().clone();

@@ -28,7 +28,7 @@ pub use self::request::{
     Continuation, Experiment, Original, Purpose, RunRequest, Until, configure,
 };
 pub use self::simulated::{Recording, SUPERVISED, SUPERVISOR, serve_supervised, serve_supervisor};
-use crate::phases::Ran;
+use crate::phases::{Ran, Setup};
 use crate::recorded::result::RunResult;
 use crate::recorded::runs::RecordedRun;
 use crate::suite::FindSuite;
@@ -51,20 +51,11 @@ impl Runner {
     }
 
     /// Performs exactly one run, which writes a run directory, and interrupts it at `deadline`.
+    /// `config` is what the options of the request resolve to.
     ///
     /// # Errors
-    /// The options are invalid, or the run has ended without a verdict.
+    /// The run has ended without a verdict.
     pub fn run(
-        &self,
-        request: &RunRequest,
-        deadline: Option<Instant>,
-        listener: Listener<'_>,
-    ) -> Result<RunResult> {
-        self.run_configured(request, &request.configure()?.0, deadline, listener)
-    }
-
-    /// Like [`Runner::run`], for a caller that has already resolved the options into `config`.
-    pub fn run_configured(
         &self,
         request: &RunRequest,
         config: &TestConfig,
@@ -96,13 +87,10 @@ pub fn serve(find_suite: FindSuite) -> Result<()> {
     child::serve(|request: RunRequest| {
         let (config, system) = request.configure()?;
         let perform = |namespaces| perform(&request, &config, &system, namespaces, find_suite);
-        match config.testbed {
-            TestbedKind::Netns if !request.is_sandboxed => {
-                child::in_namespaces(&system, |namespaces| perform(Some(namespaces)))
-            }
-            TestbedKind::Netns | TestbedKind::Ssh | TestbedKind::Attached | TestbedKind::Sim => {
-                perform(None).map(Some)
-            }
+        if config.testbed == TestbedKind::Netns && !request.is_sandboxed {
+            child::in_namespaces(&system, |namespaces| perform(Some(namespaces)))
+        } else {
+            perform(None).map(Some)
         }
     })
 }
@@ -132,20 +120,14 @@ fn perform(
         simulated::Execution::new(request, config, system, &directory, &tell)?
             .perform_on_real_nodes(&tell)
     } else {
-        let ran = match &namespaces {
-            Some(namespaces) => harness::perform_with_output_hidden(
-                request, config, system, namespaces, &directory, find_suite,
-            ),
-            None => harness::perform(
-                request,
-                config.clone(),
-                system.clone(),
-                None,
-                directory.clone(),
-                find_suite,
-            ),
+        let setup = Setup {
+            config: config.clone(),
+            system: system.clone(),
+            namespaces,
+            directory: directory.clone(),
+            find_suite,
         };
-        ran.map(|ran| {
+        harness::perform_with_output_hidden(request, setup).map(|ran| {
             if let Ran::Checked(outcome) = ran {
                 harness::tell_notes_and_warnings(&outcome);
                 violation = Some(RunResult::of_verdict(config, &outcome.verdict))

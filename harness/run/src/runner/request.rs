@@ -176,8 +176,7 @@ impl RunRequest {
 
     /// Returns the configuration and the system of the run.
     pub fn configure(&self) -> Result<(TestConfig, System), ConfigError> {
-        let seed =
-            self.options.seed.ok_or_else(|| invalid("--seed", "this run needs one".to_owned()))?;
+        let seed = self.options.seed.ok_or_else(|| invalid("--seed", "this run needs one"))?;
         configure(&self.options, seed)
     }
 

@@ -49,7 +49,7 @@ impl Swarm<'_> {
         // expires.
         let needs_speed = matches!(options.workload.as_deref(), Some(NO_WORKLOAD | lease::NAME))
             || self.has_own_service_workload();
-        self.testbed().capabilities().has_virtual_time
+        given.capabilities().has_virtual_time
             && given.link_latency.or(given.sync_latency).is_none()
             && options.time_limit.is_none_or(|limit| limit >= tables::MIN_SLOW_TIME_LIMIT)
             && has_free_rate

@@ -22,7 +22,7 @@ use labrys_catalog::description::{Choice, ClientKind, Description};
 use labrys_checker::is_path;
 use labrys_config::{
     ClockControl, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestOptions, TestbedKind,
-    is_valid_consistency, merge_options, tolerated_families,
+    is_valid_consistency, merge_options, name_of, tolerated_families,
 };
 use labrys_faults::plan::{EPISODE, FaultKind, MINIMUM_INTERVAL_MS, Window};
 use labrys_faults::types::{DiskKind, Family};
@@ -81,8 +81,7 @@ pub fn randomize(
 ) -> TestOptions {
     let swarm =
         Swarm { seed: seed.fork("swarm"), turn: seed.0, given: &given, description, machine };
-    let drawn = swarm.options();
-    swarm.with_latencies(given.clone().or(drawn))
+    swarm.with_latencies(given.clone().or(swarm.options()))
 }
 
 /// Returns a workload's relative weight among those of a system. A weight of 0 counts as 1 if the
@@ -97,8 +96,7 @@ fn weight_of(workload: &str, description: &Description) -> u32 {
 
 /// Returns whether the user set the system option named in `option` (`NAME=VALUE`).
 fn is_given(given: &TestOptions, option: &str) -> bool {
-    let name = |option: &str| option.split('=').next().unwrap_or_default().to_owned();
-    given.option.iter().flatten().any(|other| name(other) == name(option))
+    given.option.iter().flatten().any(|other| name_of(other) == name_of(option))
 }
 
 /// Returns the name by which a description's `unless` refers to this liveness check.
@@ -147,7 +145,7 @@ impl<'a> Swarm<'a> {
     fn options(&self) -> TestOptions {
         let nodes = self.nodes();
         let (threads, keys) = self.clients(nodes);
-        let workload = self.given.workload.clone().or_else(|| self.workload());
+        let workload = self.workload();
         let (option, excluded) = self.system_options();
         let is_planned = self.is_planned();
         let inbound_cut = self
@@ -157,7 +155,7 @@ impl<'a> Swarm<'a> {
         let failover_time = self.failover_time(&option);
         let rates = if self.has_own_service_workload() {
             tables::SERVICE_RATES
-        } else if self.testbed().capabilities().has_virtual_time {
+        } else if self.given.capabilities().has_virtual_time {
             tables::RATES_SIMULATED
         } else {
             tables::RATES
@@ -207,14 +205,14 @@ impl<'a> Swarm<'a> {
     ) -> (Vec<String>, Vec<Family>) {
         let names = draw(&Swarm { machine: Machine { missing: &[], ..self.machine }, ..*self });
         let kinds: Vec<FaultKind> =
-            names.iter().filter_map(|name| name.split('=').next()?.parse().ok()).collect();
+            names.iter().filter_map(|name| name_of(name).parse().ok()).collect();
         let mut lacking = self.machine.missing.to_vec();
         lacking.retain(|family| kinds.iter().any(|kind| kind.needs(*family)));
         let is_left = |kind: &FaultKind| {
             kind.family() != Some(Family::Clock)
                 && !lacking.iter().any(|family| kind.needs(*family))
         };
-        if self.testbed().capabilities().is_local && kinds.iter().any(is_left) {
+        if self.given.capabilities().is_local && kinds.iter().any(is_left) {
             (names, lacking)
         } else {
             (draw(self), Vec::new())
@@ -224,13 +222,7 @@ impl<'a> Swarm<'a> {
     /// Returns whether the system is a service whose workload is the user's own, and so has no keys
     /// to contend for.
     fn has_own_service_workload(&self) -> bool {
-        self.description.is_service()
-            && self
-                .given
-                .workload
-                .clone()
-                .or_else(|| self.workload())
-                .is_some_and(|name| is_path(&name))
+        self.description.is_service() && self.workload().is_some_and(|name| is_path(&name))
     }
 
     /// Returns whether the faults are ours to choose.
@@ -335,9 +327,13 @@ impl<'a> Swarm<'a> {
         (keys.saturating_mul(per_key), keys)
     }
 
-    /// Picks a workload by round robin over consecutive seeds. Most bugs show under only one
-    /// workload, and ten independent samples would miss a given one a third of the time.
+    /// Returns the user's workload, or picks one by round robin over consecutive seeds. Most bugs
+    /// show under only one workload, and ten independent samples would miss a given one a third of
+    /// the time.
     fn workload(&self) -> Option<String> {
+        if self.given.workload.is_some() {
+            return self.given.workload.clone();
+        }
         let may_compact = self.may_compact() && self.description.workloads.len() > 1;
         let names =
             self.description.workloads.iter().filter(|name| *name != watch::NAME || !may_compact);
@@ -348,8 +344,12 @@ impl<'a> Swarm<'a> {
 
     /// Returns whether the user's faults can compact old revisions.
     fn may_compact(&self) -> bool {
-        let planned =
-            self.given.nemesis.iter().flatten().any(|entry| COMPACTING.contains(&kind_name(entry)));
+        let planned = self
+            .given
+            .nemesis
+            .iter()
+            .flatten()
+            .any(|entry| COMPACTING.contains(&FaultKind::name_in(entry)));
         let listed =
             self.given.faults.iter().any(|faults| faults.families().contains(&Family::Application));
         planned || listed
@@ -421,11 +421,12 @@ impl<'a> Swarm<'a> {
             excluded.extend(COMPACTING);
         }
         let is_possible =
-            |name: &str| self.has_kind(name, nodes) && !excluded.contains(kind_name(name));
+            |name: &str| self.has_kind(name, nodes) && !excluded.contains(FaultKind::name_in(name));
         let has_leases = workload == Some(lease::NAME);
         let may_be_long = nodes > 2 && self.given.require_effect.is_none() && !self.has_interval();
-        let conditional = self.conditional_kinds(workload);
-        let conditional = conditional.filter(|name| !excluded.contains(kind_name(name)));
+        let conditional = self
+            .conditional_kinds(workload)
+            .filter(|name| !excluded.contains(FaultKind::name_in(name)));
         let mut kinds = if self.has_only_episodes() {
             conditional.filter(|name| !name.starts_with(EPISODE)).map(str::to_owned).collect()
         } else if let Some(time_limit) = time_limit
@@ -480,7 +481,7 @@ impl<'a> Swarm<'a> {
 
     /// Picks the kinds that do not depend on the families which the description lists.
     fn conditional_kinds(&self, workload: Option<&str>) -> impl Iterator<Item = &'static str> {
-        let testbed = self.testbed().capabilities();
+        let testbed = self.given.capabilities();
         let steps_clocks =
             testbed.has_virtual_time && !self.description.relies_on_clocks && !self.has_own_clock();
         let upgrades = self.description.upgrade_to.is_some() && testbed.is_local;
@@ -550,7 +551,7 @@ impl<'a> Swarm<'a> {
     fn add_message_kinds(&self, kinds: &mut Vec<String>) {
         let is_favoured = self.pick("messages", tables::FAVOURS_MESSAGES);
         let is_service = self.description.is_service();
-        if !self.testbed().capabilities().sees_messages
+        if !self.given.capabilities().sees_messages
             || self.description.roles.len() < 2
             || !(is_favoured || is_service)
         {
@@ -665,7 +666,7 @@ impl<'a> Swarm<'a> {
     /// testbed. They have the names that `unless` uses in a description.
     fn features(&self) -> BTreeSet<&str> {
         let mut names: BTreeSet<&str> =
-            self.given.nemesis.iter().flatten().map(|entry| kind_name(entry)).collect();
+            self.given.nemesis.iter().flatten().map(|entry| FaultKind::name_in(entry)).collect();
         if names.contains("all") {
             names.extend(tolerated_families().map(|name| -> &str { name }));
         }
@@ -716,11 +717,6 @@ impl<'a> Swarm<'a> {
         }
         (merge_options(Some(needed), Some(drawn)).unwrap_or_default(), excluded)
     }
-}
-
-/// Strips the prefix, the target and the interval from a fault kind.
-fn kind_name(name: &str) -> &str {
-    FaultKind::name_in(name)
 }
 
 #[cfg(test)]

@@ -176,7 +176,7 @@ fn features(config: &TestConfig) -> BTreeSet<&str> {
     config
         .nemesis
         .iter()
-        .map(|kind| kind_name(kind))
+        .map(|kind| FaultKind::name_in(kind))
         .chain([liveness_check(config.inbound_cut)])
         .collect()
 }
@@ -232,7 +232,8 @@ fn an_option_value_can_be_restricted_to_some_testbeds() {
 fn watches_are_not_combined_with_compaction() {
     for seed in 0..200 {
         let config = resolved("", seed);
-        let drops_changes = config.nemesis.iter().any(|kind| COMPACTING.contains(&kind_name(kind)));
+        let drops_changes =
+            config.nemesis.iter().any(|kind| COMPACTING.contains(&FaultKind::name_in(kind)));
         assert!(config.workload != "watch" || !drops_changes, "{config:?}");
         assert_ne!(resolved("nemesis = ['application']", seed).workload, "watch");
     }

@@ -31,9 +31,8 @@ impl ClockOffset {
         }
         self.last_uptime_ms = uptime_ms;
         let (first_at, first_ms) = *self.first.get_or_insert((at, uptime_ms));
-        let passed_us =
-            i128::try_from(at.saturating_duration_since(first_at).as_micros()).unwrap_or(i128::MAX);
-        let offset_us = i128::from(uptime_ms - first_ms.min(uptime_ms)) * 1_000 - passed_us;
+        let passed_us = at.duration_since(first_at).as_micros().cast_signed();
+        let offset_us = i128::from(uptime_ms.saturating_sub(first_ms)) * 1_000 - passed_us;
         let offset_us = i64::try_from(offset_us).unwrap_or(i64::MAX);
         let is_reported =
             self.readings == 0 || (offset_us - self.reported_us).abs() >= MIN_CHANGE_US;

@@ -100,6 +100,7 @@ impl Shared {
 
 /// Watches the nodes until it is dropped.
 pub(super) struct Watcher {
+    names: Vec<String>,
     shared: Arc<Shared>,
     changes: Vec<Changes>,
     tasks: JoinSet<()>,
@@ -111,7 +112,7 @@ impl Watcher {
     /// `has_triggers`.
     pub(super) fn start(
         processes: &Arc<Processes>,
-        names: &[String],
+        names: Vec<String>,
         groups: Vec<Range<usize>>,
         sources: Vec<Option<Box<dyn StatusSource>>>,
         observes_clocks: bool,
@@ -150,7 +151,7 @@ impl Watcher {
             };
             tasks.spawn(watch.run(source, changes[node].clone()));
         }
-        Watcher { shared, changes, tasks }
+        Watcher { names, shared, changes, tasks }
     }
 
     /// Starts to poll a node's log file and the named states that its description defines. This
@@ -213,20 +214,20 @@ impl Watcher {
         self.shared.record_exits(node, exits);
     }
 
-    pub(super) fn signals(&self, names: &[String]) -> ClusterSignals {
+    pub(super) fn signals(&self) -> ClusterSignals {
         let now = Instant::now();
         let terms =
             self.shared.groups.iter().map(|group| group.newest_term_led.load(Ordering::Relaxed));
         ClusterSignals {
             newest_term_led: terms.sum(),
             states: states::combined(&lock(&self.shared.tracked)),
-            ..signals_among(&lock(&self.shared.views), names, now)
+            ..signals_among(&lock(&self.shared.views), &self.names, now)
         }
     }
 
     /// Returns the nodes that claim to be the leader, highest term first.
-    pub(super) fn primaries(&self, names: &[String]) -> Vec<String> {
-        primaries_among(&lock(&self.shared.views), names, Instant::now())
+    pub(super) fn primaries(&self) -> Vec<String> {
+        primaries_among(&lock(&self.shared.views), &self.names, Instant::now())
     }
 }
 

@@ -81,7 +81,7 @@ struct Commands {
 /// seeds take them in turn.
 pub fn find(config: &TestConfig, cluster: &Arc<Cluster>) -> Result<Arc<dyn Suite>> {
     let path = std::path::absolute(&config.command[0])
-        .map_err(|_| invalid("command", "it is empty. Name a program".to_owned()))?;
+        .map_err(|_| invalid("command", "it is empty. Name a program"))?;
     let is_alone = config.system == NO_SYSTEM;
     // Run on a node, because the simulator stalls only the threads of nodes.
     let node = is_alone.then_some(0);

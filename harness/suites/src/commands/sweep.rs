@@ -84,9 +84,10 @@ impl Commands {
         nemesis: &FaultDriver,
         history: &dyn EventSink,
     ) -> Result<Ended> {
-        let plain = self.of(&[Kind::Plain]).pop().ok_or_else(|| {
-            invalid("sweep", "the command is a template. Set it to false".to_owned())
-        })?;
+        let plain = self
+            .of(&[Kind::Plain])
+            .pop()
+            .ok_or_else(|| invalid("sweep", "the command is a template. Set it to false"))?;
         let duration = Duration::from_millis(fault.duration_ms);
         let ended_at = OnceLock::new();
         nemesis.step(Action::Apply, fault, history).await?;

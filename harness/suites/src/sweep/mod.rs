@@ -192,9 +192,9 @@ impl Sweeper<'_> {
             // No report has the gaps of such a sweep, but waivers may let it pass a gate.
             let summed_up = self.summed_up(Verdict::of(Vec::new()), state);
             result.not_covered = RunResult::of_verdict(self.config, &summed_up).not_covered;
-        }
-        if result.is(Validity::Invalid) && self.why_undecided(state).is_some() {
-            result.undecided.extend(UndecidedCheck::of(&check));
+            if self.why_undecided(state).is_some() {
+                result.undecided.extend(UndecidedCheck::of(&check));
+            }
         }
         if let Err(error) = result.directory().and_then(|run| run.make_latest()) {
             (self.listener)(Message::Warning(format!("{error:#}")));
@@ -540,30 +540,27 @@ impl Sweeper<'_> {
                 sum.nodes.extend(more.nodes);
             }
         }
+        let mut not_checked = |what| gaps.push(Gap::NotChecked { what });
         for group in self.config.groups.iter().filter(|group| group.nodes.len() > 1) {
-            gaps.push(Gap::NotChecked {
-                what: format!(
-                    "faults between the nodes of {} (add --test-count for random ones)",
-                    group.name
-                ),
-            });
+            not_checked(format!(
+                "faults between the nodes of {} (add --test-count for random ones)",
+                group.name
+            ));
         }
         let stall = humantime::format_duration(stall_time(self.config));
-        gaps.push(Gap::NotChecked {
-            what: format!("timeouts of {stall} or more (stalls grow with --failover-time)"),
-        });
+        not_checked(format!("timeouts of {stall} or more (stalls grow with --failover-time)"));
         if self.config.has_finally() {
             let wait = humantime::format_duration(self.config.late_work_timeout());
-            gaps.push(Gap::NotChecked {
-                what: format!(
-                    "violations that appear more than {wait} after a fault (--recovery-timeout), \
-                     or that a later fault prevents"
-                ),
-            });
+            not_checked(format!(
+                "violations that appear more than {wait} after a fault (--recovery-timeout), or \
+                 that a later fault prevents"
+            ));
         }
-        gaps.extend(state.missed.iter().map(|point| Gap::NotChecked {
-            what: format!("`{point}`: the message was not sent again, so the fault did not fire"),
-        }));
+        for point in &state.missed {
+            not_checked(format!(
+                "`{point}`: the message was not sent again, so the fault did not fire"
+            ));
+        }
         for assumption in state.verdicts.iter().flat_map(|verdict| &verdict.assumptions) {
             if !verdict.assumptions.contains(assumption) {
                 verdict.assumptions.push(assumption.clone());

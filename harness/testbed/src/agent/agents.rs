@@ -186,7 +186,7 @@ impl Agents {
 
     pub(super) fn undo(&self, fault_id: u64) -> Result<FaultReport, ClientError> {
         let Some(nodes) = lock(&self.applied).get(&fault_id).cloned() else {
-            return Ok(FaultReport { fault_id, ..FaultReport::default() });
+            return Ok(FaultReport::new(fault_id));
         };
         let result = self.broadcast(&nodes, InjectionPhase::Undo, &Request::Undo { fault_id });
         let (mut report, failures) = merge_results(fault_id, result);
@@ -223,14 +223,13 @@ impl Agents {
             }));
         }
         for (fault_id, nodes) in applied.iter() {
-            let mut early = FaultReport { fault_id: *fault_id, ..FaultReport::default() };
+            let mut early = FaultReport::new(*fault_id);
             self.add_early_ends(nodes, &mut early);
             known.extend(Some(early).filter(|early| !early.evidence.details.is_empty()));
         }
         let mut reports: BTreeMap<u64, FaultReport> = BTreeMap::new();
         for one in known {
-            let none = FaultReport { fault_id: one.fault_id, ..FaultReport::default() };
-            merge(reports.entry(one.fault_id).or_insert(none), one);
+            merge(reports.entry(one.fault_id).or_insert(FaultReport::new(one.fault_id)), one);
         }
         let undone: Vec<u64> =
             applied.keys().copied().filter(|id| !left_behind.contains(id)).collect();
@@ -307,20 +306,16 @@ fn ask(agent: &AgentConnection, step: InjectionPhase, request: &Request) -> Agen
 }
 
 fn unknown_outcome(message: String) -> AgentFailure {
-    AgentFailure { failure: failure_without_faults(message), may_be_applied: true }
-}
-
-fn failure_without_faults(message: String) -> Failure {
-    Failure { message, faults: Vec::new(), left_behind: Vec::new() }
+    AgentFailure { failure: Failure::new(message), may_be_applied: true }
 }
 
 fn refused(message: String) -> ClientError {
-    ClientError::Refused(failure_without_faults(message))
+    ClientError::Refused(Failure::new(message))
 }
 
 /// Merges the nodes' reports into one, and lists the nodes that failed.
 fn merge_results(fault_id: u64, result: Vec<(String, AgentResult)>) -> (FaultReport, Vec<String>) {
-    let mut report = FaultReport { fault_id, ..FaultReport::default() };
+    let mut report = FaultReport::new(fault_id);
     let mut failures = Vec::new();
     for (node, result) in result {
         let faults = result.unwrap_or_else(|AgentFailure { failure, .. }| {

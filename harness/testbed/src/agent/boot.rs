@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use labrys_host::ProcessIdentity;
+
 use crate::identity::boot_id;
 use crate::lifecycle::{DAEMON, LIFECYCLE};
 use crate::namespaces::namespace_inode;
@@ -15,7 +17,7 @@ const FILE: &str = "boot.txt";
 
 /// Returns a text that changes whenever the machine restarts, even if it is a container.
 pub(super) fn current() -> io::Result<String> {
-    Ok(format!("{} {}", boot_id()?, process::start_ticks(1).unwrap_or(0)))
+    Ok(format!("{} {}", boot_id()?, ProcessIdentity::of(1).map_or(0, |init| init.start_ticks)))
 }
 
 /// Returns whether the machine has rebooted since an agent last used `directory`. If so, discards

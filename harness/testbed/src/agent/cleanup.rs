@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use labrys_faults::types::Family;
-use labrys_host::{Host, ProcessIdentity, ProcessState, Signal};
+use labrys_host::{Host, ProcessIdentity, Signal};
 use labrys_nemesis::machine_clock::restore;
 use labrys_nemesis::{Engine, Journal, JournalError, RunTag, Timeouts, firewall_traces};
 
@@ -79,25 +79,21 @@ fn sweep(host: &LocalHost, run_tag: &RunTag, report: &mut CleanupReport) {
         // Unmount lazily: an exiting process may still hold a file open.
         let _ = Command::new("umount").args(["-l", "--", &mount_point]).output();
     }
-    report.left.extend(
-        marked_processes(directory)
-            .into_iter()
-            .map(|(_, description)| format!("process {description}")),
-    );
-    report
-        .left
-        .extend(mounts_below(directory).into_iter().map(|left| format!("a mount on {left}")));
-    report.left.extend(
-        firewall_traces(host, Some(run_tag))
-            .into_iter()
-            .map(|left| format!("the firewall rules of {left}")),
-    );
+    for (_, description) in marked_processes(directory) {
+        report.left.push(format!("process {description}"));
+    }
+    for mount_point in mounts_below(directory) {
+        report.left.push(format!("a mount on {mount_point}"));
+    }
+    for name in firewall_traces(host, Some(run_tag)) {
+        report.left.push(format!("the firewall rules of {name}"));
+    }
 }
 
 /// Stops the daemon if it is running, and returns a description of it.
 fn stop_daemon(host: &LocalHost) -> Option<String> {
     let daemon = host.daemon().ok().flatten()?;
-    let is_gone = || host.process_state(daemon).is_ok_and(|state| state == ProcessState::Gone);
+    let is_gone = || host.is_gone(daemon).unwrap_or(false);
     if is_gone() {
         return None;
     }

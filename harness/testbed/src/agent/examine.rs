@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 use std::time::{Duration, UNIX_EPOCH};
@@ -18,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::boot;
 use super::protocol::AgentSetup;
 use crate::lifecycle::unix_ms;
-use crate::namespaces::status_mask;
+use crate::namespaces::{namespace_inode, status_mask};
 use crate::probe::{Probe, ProbeResult, enough, missing, probe};
 use crate::{LocalHost, process, sockets};
 
@@ -148,18 +147,10 @@ pub(super) fn examine(host: &LocalHost, setup: &AgentSetup, needs: &Needs) -> Ex
             }
         });
     }
-    found.condition.push(probe(
-        "disk-space",
-        "logs and the node's data",
-        true,
-        disk_space(host.directory()),
-    ));
-    found.condition.push(probe(
-        "leftovers",
-        "a run that has only its own faults",
-        true,
-        leftovers(host),
-    ));
+    found.condition = vec![
+        probe("disk-space", "logs and the node's data", true, disk_space(host.directory())),
+        probe("leftovers", "a run that has only its own faults", true, leftovers(host)),
+    ];
     found
         .condition
         .extend(needs.ports.iter().map(|port| probe("port", "the node", true, free_port(*port))));
@@ -248,7 +239,7 @@ fn has_capability(number: u32) -> bool {
 
 /// Returns the inode of this thread's network namespace.
 pub(crate) fn network_of_this_thread() -> Option<u64> {
-    Some(std::fs::metadata("/proc/thread-self/ns/net").ok()?.ino())
+    namespace_inode(Path::new("/proc/thread-self/ns/net")).ok()
 }
 
 fn signals(host: &LocalHost) -> ProbeResult {

@@ -65,7 +65,7 @@ fn resume(host: &LocalHost) -> Result<Option<ProcessIdentity>, HostError> {
 fn find(host: &LocalHost) -> Result<Option<ProcessIdentity>, HostError> {
     let Some(process) = host.daemon()? else { return Ok(None) };
     let file = host.directory().join(WATCHED);
-    append_json_line(&file, &process).map_err(|source| host.file_error(&file, source))?;
+    append_json_line(&file, &process).map_err(host.file_error(&file))?;
     Ok(Some(process))
 }
 
@@ -84,8 +84,7 @@ fn poll(host: &LocalHost, watched: &mut Option<ProcessIdentity>) -> Result<(), H
             });
             if !was_killed {
                 let file = host.directory().join(VANISHED);
-                append_json_line(&file, process)
-                    .map_err(|source| host.file_error(&file, source))?;
+                append_json_line(&file, process).map_err(host.file_error(&file))?;
             }
             *watched = None;
         }

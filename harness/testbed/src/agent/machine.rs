@@ -70,7 +70,7 @@ pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, Host
                 file.take(limit.min(MAX_READ_BYTES)).read_to_end(&mut content)?;
                 Ok(content)
             };
-            json(Bytes(read().map_err(|source| host.file_error(&path, source))?))
+            json(Bytes(read().map_err(host.file_error(&path))?))
         }
         HostWork::WriteFile { path, append: false, content } => {
             host.write_file(&path, &content.0)?;
@@ -79,12 +79,10 @@ pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, Host
         HostWork::WriteFile { path, append: true, content } => {
             let opened = File::options().append(true).open(&path);
             let written = opened.and_then(|mut file| file.write_all(&content.0));
-            written.map_err(|source| host.file_error(&path, source))?;
+            written.map_err(host.file_error(&path))?;
             Value::Null
         }
-        HostWork::ListFiles { path } => {
-            json(list(&path).map_err(|source| host.file_error(&path, source))?)
-        }
+        HostWork::ListFiles { path } => json(list(&path).map_err(host.file_error(&path))?),
     })
 }
 

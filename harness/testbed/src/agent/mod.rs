@@ -84,12 +84,8 @@ struct RemotePeer {
 
 impl RemotePeer {
     fn refuse<T>(&self) -> Result<T, HostError> {
-        Err(HostError::Command {
-            host: self.name.clone(),
-            exit_code: None,
-            command: "(anything)".to_owned(),
-            detail: "this node is on another machine, which has its own agent".to_owned(),
-        })
+        let detail = "this node is on another machine, which has its own agent";
+        Err(HostError::command(&self.name, "(anything)", detail))
     }
 }
 

@@ -67,12 +67,7 @@ pub(crate) trait Caller {
             Ok(other) => format!("unexpected response from the agent: {other:?}"),
             Err(call_error) => call_error.to_string(),
         };
-        Err(HostError::Command {
-            host: self.node().to_owned(),
-            exit_code: None,
-            command: format!("({what})"),
-            detail,
-        })
+        Err(HostError::command(self.node(), format!("({what})"), detail))
     }
 }
 

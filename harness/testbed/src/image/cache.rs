@@ -172,5 +172,5 @@ fn cache_of(source: &Source) -> Result<PathBuf> {
 }
 
 fn sha256(text: &str) -> String {
-    Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect()
+    format!("{:x}", Sha256::digest(text))
 }

@@ -191,7 +191,7 @@ fn reap_all(harness: Pid) -> Option<InitReport> {
         // Peek before reaping, while an orphan's start time can still be read.
         let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
         let pid = waitid(Id::All, flags).ok()?.pid()?;
-        let start_ticks = process::start_ticks(pid.as_raw());
+        let process = ProcessIdentity::of(pid.as_raw());
         let status = waitpid(pid, Some(WaitPidFlag::WNOHANG)).ok()?;
         if pid == harness {
             return Some(match status {
@@ -203,21 +203,20 @@ fn reap_all(harness: Pid) -> Option<InitReport> {
                 _ => continue,
             });
         }
-        if let Some(start_ticks) = start_ticks {
-            log_orphan_exit(pid, start_ticks, status);
+        if let Some(process) = process {
+            log_orphan_exit(process, status);
         }
     }
 }
 
 /// Appends the exit of an orphan to `ORPHANS_FILE`. Ignores write errors: a full `/run` must not
 /// abort the test.
-fn log_orphan_exit(pid: Pid, start_ticks: u64, status: WaitStatus) {
+fn log_orphan_exit(process: ProcessIdentity, status: WaitStatus) {
     let (exit_code, killed_by) = match status {
         WaitStatus::Exited(_, code) => (Some(code), None),
         WaitStatus::Signaled(_, signal, _) => (None, Some(signal as i32)),
         _ => return,
     };
-    let process = ProcessIdentity { pid: pid.as_raw(), start_ticks };
     let exit = LifecycleEvent::Exit { process, exit_code, killed_by, unix_ms: unix_ms() };
     let _ = process::append_json_line(Path::new(ORPHANS_FILE), &exit);
 }

@@ -73,6 +73,10 @@ fn reset_sigchld() {
         unsafe { nix::sys::signal::signal(Signal::SIGCHLD, nix::sys::signal::SigHandler::SigDfl) };
 }
 
+#[allow(
+    unsafe_code,
+    reason = "clone(2) has no safe wrapper: the child runs in a copy of this process's memory"
+)]
 fn start_init(config: &InitConfig) -> Result<(Pid, UnixStream)> {
     let mut flags = CloneFlags::CLONE_NEWNS
         | CloneFlags::CLONE_NEWNET
@@ -83,27 +87,13 @@ fn start_init(config: &InitConfig) -> Result<(Pid, UnixStream)> {
         flags |= CloneFlags::CLONE_NEWUSER;
     }
     let (ours, theirs) = UnixStream::pair().context("socketpair")?;
-    let init = clone_init(config, &ours, &theirs, flags)?;
-    Ok((init, ours))
-}
-
-#[allow(
-    unsafe_code,
-    reason = "clone(2) has no safe wrapper: the child runs in a copy of this process's memory"
-)]
-fn clone_init(
-    config: &InitConfig,
-    ours: &UnixStream,
-    theirs: &UnixStream,
-    flags: CloneFlags,
-) -> Result<Pid> {
     let count = std::fs::read_dir("/proc/self/task").context("/proc/self/task")?.count();
     ensure!(
         count == 1,
         "the namespaces must be entered before any thread is started; there are {count}"
     );
     let mut stack = vec![0_u8; INIT_STACK_BYTES];
-    let body = Box::new(|| init::main(config, ours, theirs));
+    let body = Box::new(|| init::main(config, &ours, &theirs));
     // SAFETY: without CLONE_VM the child runs on a copy of our memory, including `stack`, so its
     // writes are invisible here. We have exactly one thread, so the child cannot inherit a lock
     // (such as the allocator's) held by a thread that does not exist there. The result of
@@ -111,10 +101,11 @@ fn clone_init(
     // values.
     let cloned =
         unsafe { nix::sched::clone(body, &mut stack, flags, Some(Signal::SIGCHLD as i32)) };
-    Ok(cloned.map_err(|errno| {
+    let init = cloned.map_err(|errno| {
         let (why, fix) = diagnose(errno, config.user.is_none(), sysctl);
         NoNamespaces { errno, why, fix }
-    })?)
+    })?;
+    Ok((init, ours))
 }
 
 /// Waits for init to exit, and forwards termination signals to it, except those in `ignored`, the

@@ -22,24 +22,24 @@ pub(super) fn arguments(login: &Login, script: &str) -> Vec<String> {
 /// Returns the options of every connection to a machine.
 pub(super) fn options(login: &Login) -> Vec<String> {
     let mut arguments = vec!["-T".to_owned()];
-    let mut option = |text: String| arguments.extend(["-o".to_owned(), text]);
+    let mut option = |text: &str| arguments.extend(["-o", text].map(str::to_owned));
     // Never prompt, and never trust an unknown host key.
-    option("BatchMode=yes".to_owned());
-    option("StrictHostKeyChecking=yes".to_owned());
+    option("BatchMode=yes");
+    option("StrictHostKeyChecking=yes");
     // Use a private connection, which detects a dead peer before the agent's heartbeat times out.
-    option("ControlMaster=no".to_owned());
-    option("ControlPath=none".to_owned());
+    option("ControlMaster=no");
+    option("ControlPath=none");
     // A test machine needs no keys.
-    option("ForwardAgent=no".to_owned());
-    option("ConnectTimeout=5".to_owned());
-    option("ServerAliveInterval=2".to_owned());
-    option("ServerAliveCountMax=2".to_owned());
+    option("ForwardAgent=no");
+    option("ConnectTimeout=5");
+    option("ServerAliveInterval=2");
+    option("ServerAliveCountMax=2");
     if let Some(known_hosts) = &login.known_hosts {
-        option(format!("UserKnownHostsFile={}", known_hosts.display()));
-        option("GlobalKnownHostsFile=/dev/null".to_owned());
+        option(&format!("UserKnownHostsFile={}", known_hosts.display()));
+        option("GlobalKnownHostsFile=/dev/null");
     }
     if let Some(key) = &login.key {
-        option("IdentitiesOnly=yes".to_owned());
+        option("IdentitiesOnly=yes");
         arguments.extend(["-i".to_owned(), key.display().to_string()]);
     }
     if let Some(port) = login.port {

@@ -17,23 +17,14 @@ mod etcd;
 use rustc_hash::FxHashMap;
 use serde::Deserializer as _;
 
-use super::FormatSpec;
 use crate::diagnostic::{Diagnostic, visible};
 use crate::functions::{is_update, mapped, only_returns};
 use crate::json::Fields;
-use crate::json::objects::{self, Objects};
+use crate::json::objects;
 use crate::names::Names;
 use crate::read::Reader;
 use crate::record::{Content, Interpreter, Record};
 use crate::{Format, ReadOptions, Text, Value, code};
-
-pub(super) static SPEC: FormatSpec = FormatSpec {
-    name: "porcupine",
-    description: "`[]porcupine.Operation` or `[]porcupine.Event` as JSON; etcd's `operations.json`",
-    example: r#"{"ClientId":0,"Input":{"f":"read"},"Call":1,"Output":{"value":3},"Return":2}"#,
-    detect: None,
-    read,
-};
 
 /// A `porcupine.Operation`.
 #[derive(Default)]
@@ -47,10 +38,7 @@ struct Operation {
     others: Vec<(Text, Value)>,
 }
 
-fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
-    let parse = |objects: &mut Objects<'a>, names: &mut Names| {
-        objects.parse(|json| json.deserialize_map(Fields(names)))
-    };
+pub(super) fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
     let mut interpreter = Interpreter::new(Format::Porcupine, reader.options, reader.used);
     let mut etcd = etcd::Requests::default();
     let mut events = Events::default();
@@ -77,7 +65,7 @@ fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
         reader.range.start,
         "an operation: a JSON object",
         Names::default,
-        parse,
+        |json, names| json.deserialize_map(Fields(names)),
     ) {
         let (offset, fields) = object?;
         if let Some((operation, offset)) =
@@ -241,11 +229,8 @@ impl Operation {
                 && !(has_integers && path.eq_ignore_ascii_case("Output.Value"))
         };
         let is_irrelevant = |path: &str, value: &Value| {
-            if !has_returned && has_role(path, &["result"]) {
-                return true;
-            }
-            if has_role(path, &["result"]) && is_update(f) && !is_count(path, value) {
-                return true;
+            if has_role(path, &["result"]) {
+                return !has_returned || is_update(f) && !is_count(path, value);
             }
             if has_role(path, &["value"]) && (only_returns(f) || f == "delete") {
                 return true;

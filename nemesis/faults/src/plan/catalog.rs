@@ -201,9 +201,8 @@ const CLOCK: &[KindSpec] = &[
         "clock-jump-back",
         "wall clocks are set back by up to 5 s, for good",
         |rng, chooser| {
-            let target = chooser.any(rng)?;
             Some(Fault::Clock {
-                target,
+                target: chooser.any(rng)?,
                 change: ClockChange::JumpBackMs(rng.random_range(50..=5_000)),
             })
         },

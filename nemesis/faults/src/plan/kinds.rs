@@ -205,8 +205,7 @@ impl FaultKind {
             Generate::One(generate) => {
                 let chooser =
                     TargetChooser { nodes: window.node_count, target: self.target.as_ref() };
-                let longest_ms =
-                    if self.style == Style::Brief { MINIMUM_INTERVAL_MS } else { u64::MAX };
+                let longest_ms = if self.is_brief() { MINIMUM_INTERVAL_MS } else { u64::MAX };
                 let duration_ms = window.duration_ms.min(longest_ms);
                 let part = |fault| SequenceStep { offset_ms: 0, duration_ms, fault };
                 generate(rng, &chooser).map(part).into_iter().collect()

@@ -61,8 +61,11 @@ impl From<Scheduled> for TimedFault {
             Some(Trigger::While(condition)) => (None, Some(condition)),
             None => (None, None),
         };
-        let Scheduled { at_ms, duration_ms, fault, .. } = planned;
-        TimedFault { at_ms, duration_ms, after, during, optional: false, fault }
+        TimedFault {
+            after,
+            during,
+            ..TimedFault::at(planned.at_ms, planned.duration_ms, planned.fault)
+        }
     }
 }
 

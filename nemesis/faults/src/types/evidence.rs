@@ -263,11 +263,14 @@ impl Evidence {
     /// Adds observations and updates `took_effect`.
     pub fn extend(&mut self, details: impl IntoIterator<Item = Observation>) {
         self.details.extend(details);
-        let mut effects = self.details.iter().map(|observation| &observation.effect);
-        let is_disproved = effects
-            .clone()
-            .any(|effect| matches!(effect, Effect::RulesDisturbed | Effect::CutCrossed { .. }));
-        self.took_effect = !is_disproved && effects.any(Effect::shows_effect);
+        let is_disproved =
+            self.has(|effect| matches!(effect, Effect::RulesDisturbed | Effect::CutCrossed { .. }));
+        self.took_effect = !is_disproved && self.has(Effect::shows_effect);
+    }
+
+    /// Returns whether such an effect was observed on any node.
+    pub fn has(&self, is_such: fn(&Effect) -> bool) -> bool {
+        self.details.iter().any(|observation| is_such(&observation.effect))
     }
 
     /// Returns the effects that were observed on `node`.
@@ -324,10 +327,7 @@ const VERBS: [(&str, fn(&Effect) -> bool); 7] = [
 impl fmt::Display for Evidence {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts = Vec::new();
-        let has_foreign = self
-            .details
-            .iter()
-            .any(|seen| matches!(seen.effect, Effect::ForeignPacketsDropped { .. }));
+        let has_foreign = self.has(|effect| matches!(effect, Effect::ForeignPacketsDropped { .. }));
         match self.packets_dropped() {
             0 if has_foreign => parts.push(
                 "no dropped packet had a port of the system; `process` in hosts.toml says whose \
@@ -355,10 +355,9 @@ impl fmt::Display for Evidence {
         parts.extend(
             offsets.iter().map(|(node, us)| format!("clock of {node} {:+.1} ms", *us as f64 / 1e3)),
         );
-        let is_ext4 = |observation: &Observation| {
-            matches!(observation.effect, Effect::UnsyncedLost { disk: DiskKind::Ext4, .. })
-        };
-        let where_lost = if self.details.iter().any(is_ext4) { " by ext4" } else { "" };
+        let is_ext4 =
+            self.has(|effect| matches!(effect, Effect::UnsyncedLost { disk: DiskKind::Ext4, .. }));
+        let where_lost = if is_ext4 { " by ext4" } else { "" };
         let messages = self.sum(|effect| match effect {
             Effect::MessagesAffected { messages: number }
             | Effect::PacketsChanged { packets: number, .. } => *number,

@@ -52,13 +52,11 @@ impl LinkFault {
             ("corrupt-permille", self.corrupt_permille),
             ("reset-permille", self.reset_permille),
         ];
-        let problems = permilles
+        permilles
             .into_iter()
-            .filter_map(|(field, permille)| not_in(field, permille, 0..=1_000));
-        let times = [("delay-ms", self.delay_ms), ("growth-ms", self.growth_ms)];
-        let of_times =
-            times.into_iter().filter_map(|(field, ms)| not_in(field, ms, 0..=MAX_DELAY_MS));
-        problems.chain(of_times).next()
+            .find_map(|(field, permille)| not_in(field, permille, 0..=1_000))
+            .or_else(|| not_in("delay-ms", self.delay_ms, 0..=MAX_DELAY_MS))
+            .or_else(|| not_in("growth-ms", self.growth_ms, 0..=MAX_DELAY_MS))
     }
 }
 

@@ -160,7 +160,7 @@ impl PartitionShape {
     }
 
     pub(super) fn out_of_range(&self) -> Option<String> {
-        let to_itself = self.links().into_iter().flatten().find(|link| link.from == link.to);
-        to_itself.map(|link| format!("links: {} is not cut off from itself", link.from))
+        let to_itself = self.links()?.iter().find(|link| link.from == link.to)?;
+        Some(format!("links: {} is not cut off from itself", to_itself.from))
     }
 }

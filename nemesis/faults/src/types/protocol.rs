@@ -50,6 +50,13 @@ pub struct FaultReport {
     pub failures: Vec<NodeFailure>,
 }
 
+impl FaultReport {
+    /// Returns the report of a fault about which nothing is known yet.
+    pub fn new(fault_id: u64) -> FaultReport {
+        FaultReport { fault_id, ..FaultReport::default() }
+    }
+}
+
 /// A fault that is, or may be, applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActiveFault {
@@ -69,6 +76,13 @@ pub struct Failure {
     /// Ids of the faults that may still be active. They stay in the journal. Undoing them is tried
     /// again on an `undo` or `undo-all` request, when the nemesis exits, and by `labrys heal`.
     pub left_behind: Vec<u64>,
+}
+
+impl Failure {
+    /// Returns a failure that concerns no fault.
+    pub fn new(message: impl ToString) -> Failure {
+        Failure { message: message.to_string(), faults: Vec::new(), left_behind: Vec::new() }
+    }
 }
 
 impl fmt::Display for Failure {

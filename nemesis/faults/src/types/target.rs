@@ -110,8 +110,8 @@ const OPERATORS: [(&str, Operator); 3] =
 
 /// Returns whether `name` is a keyword of targets, and therefore not allowed as a node name.
 pub fn is_reserved(name: &str) -> bool {
-    WORDS.iter().any(|(word, _)| *word == name)
-        || OPERATORS.iter().any(|(word, _)| *word == name)
+    meaning_of(&WORDS, name).is_some()
+        || meaning_of(&OPERATORS, name).is_some()
         || ["of", labrys_host::CLIENTS].contains(&name)
 }
 

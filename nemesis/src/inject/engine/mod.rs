@@ -12,7 +12,7 @@ mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use labrys_host::{DaemonSpec, Host};
 
@@ -25,7 +25,7 @@ use labrys_faults::types::{
 
 use super::injector::StepReport;
 use super::journal::{Entry, Journal, JournalError, JournalState, RunTag};
-use super::state::{Programs, RunState};
+use super::state::{Programs, RunState, lock};
 use super::step;
 use crate::poll::{Timeouts, machine_us};
 
@@ -103,10 +103,9 @@ impl Engine {
     /// active.
     pub fn apply(&mut self, fault_id: u64, resolved: Fault<Nodes>) -> Result<FaultReport, Failure> {
         if self.run.active.contains_key(&fault_id) || self.undone.contains(&fault_id) {
-            return Err(failure_without_faults(format!("duplicate fault id {fault_id}")));
+            return Err(Failure::new(format!("duplicate fault id {fault_id}")));
         }
-        let mut fault =
-            ActiveFault { resolved, report: FaultReport { fault_id, ..FaultReport::default() } };
+        let mut fault = ActiveFault { resolved, report: FaultReport::new(fault_id) };
         let failures = step::check_preconditions(&self.run, &fault);
         if !failures.is_empty() {
             fault.report.failures = failures;
@@ -164,10 +163,10 @@ impl Engine {
     /// The fault may still be active, or was never applied.
     pub fn undo(&mut self, fault_id: u64) -> Result<FaultReport, Failure> {
         if self.undone.contains(&fault_id) {
-            return Ok(FaultReport { fault_id, ..FaultReport::default() });
+            return Ok(FaultReport::new(fault_id));
         }
         if !self.run.active.contains_key(&fault_id) {
-            return Err(failure_without_faults(format!("fault {fault_id} was never applied")));
+            return Err(Failure::new(format!("fault {fault_id} was never applied")));
         }
         if self.step(fault_id, InjectionPhase::Undo)
             && self.step(fault_id, InjectionPhase::VerifyUndone)
@@ -198,11 +197,7 @@ impl Engine {
     /// Undoes what an earlier process has left, and returns the reports of the faults that are
     /// gone. A reboot stays, and keeps the node down for its duration.
     pub fn undo_inherited(&mut self) -> Vec<FaultReport> {
-        let ids: Vec<_> = self
-            .active()
-            .filter(|fault| fault.resolved.family() != Family::Reboot)
-            .map(|fault| fault.report.fault_id)
-            .collect();
+        let ids = self.active_ids(|family| family != Family::Reboot);
         let mut reports = BTreeMap::new();
         let timeouts = self.run.timeouts;
         timeouts.retry_undo(|| {
@@ -255,15 +250,7 @@ impl Engine {
     /// Marks the faults of these families as undone without touching the hosts. For use after
     /// [`Engine::shut_down_nodes`], when there is nothing to restore.
     pub fn settle(&mut self, families: &[Family]) {
-        let is_settled = |fault: &ActiveFault| families.contains(&fault.resolved.family());
-        let ids: Vec<u64> = self
-            .run
-            .active
-            .iter()
-            .filter(|(_, fault)| is_settled(fault))
-            .map(|(id, _)| *id)
-            .collect();
-        for fault_id in ids {
+        for fault_id in self.active_ids(|family| families.contains(&family)) {
             // As in `undo`, a journal failure is harmless, because the fault is already gone.
             if let Err(error) = self.append_to_journal(&Entry::Undone { fault_id }) {
                 tracing::warn!(fault_id, %error, "the journal cannot be written");
@@ -273,13 +260,14 @@ impl Engine {
         }
     }
 
+    /// Returns the ids of the active faults of some families.
+    fn active_ids(&self, is_wanted: impl Fn(Family) -> bool) -> Vec<u64> {
+        let wanted = self.active().filter(|fault| is_wanted(fault.resolved.family()));
+        wanted.map(|fault| fault.report.fault_id).collect()
+    }
+
     fn roll_back(&mut self, fault_id: u64) -> Failure {
-        let resolved = self
-            .run
-            .active
-            .get(&fault_id)
-            .map(|fault| fault.resolved.to_string())
-            .unwrap_or_default();
+        let resolved = self.run.active[&fault_id].resolved.to_string();
         let (report, outcome, left_behind) =
             match self.ahead_of_schedule(|engine| engine.undo(fault_id)) {
                 Ok(report) => (report, "it was rolled back", Vec::new()),
@@ -305,12 +293,14 @@ impl Engine {
     }
 
     fn report(&self, fault_id: u64) -> FaultReport {
-        let unknown = || FaultReport { fault_id, ..FaultReport::default() };
-        self.run.active.get(&fault_id).map_or_else(unknown, |fault| fault.report.clone())
+        self.run
+            .active
+            .get(&fault_id)
+            .map_or(FaultReport::new(fault_id), |fault| fault.report.clone())
     }
 
     fn append_to_journal(&self, entry: &Entry) -> Result<(), JournalError> {
-        self.run.journal.lock().unwrap_or_else(PoisonError::into_inner).append(entry)
+        lock(&self.run.journal).append(entry)
     }
 
     /// Records a journal failure under the pseudo-node `journal`.
@@ -338,18 +328,13 @@ pub fn heal(
     journal: &Path,
     timeouts: Timeouts,
 ) -> Result<Vec<FaultReport>, Failure> {
-    let opened = Journal::open_existing(journal)
-        .map_err(|error| failure_without_faults(error.to_string()))?;
+    let opened = Journal::open_existing(journal).map_err(Failure::new)?;
     let Some(run) = opened.1.run.clone() else { return Ok(Vec::new()) };
     Engine::new(run.run_tag, hosts, timeouts, opened).undo_all()
 }
 
-fn failure_without_faults(message: String) -> Failure {
-    Failure { message, faults: Vec::new(), left_behind: Vec::new() }
-}
-
 fn journal_failure(error: JournalError) -> Failure {
-    failure_without_faults(format!(
+    Failure::new(format!(
         "nothing was changed, because the request could not be journalled: {error}"
     ))
 }

@@ -1,11 +1,12 @@
 //! [`SharedEngine`]: lets the steps of different lanes run at the same time.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use labrys_faults::types::{Lane, Outcome, Request};
 
 use super::Engine;
+use crate::inject::state::lock;
 use crate::inject::step;
 
 /// An engine that serves several threads. Requests about faults of one lane take turns, and a
@@ -89,8 +90,4 @@ impl Engine {
             self.run.daemons = copy.run.daemons;
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

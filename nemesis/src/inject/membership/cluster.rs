@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::PoisonError;
 
 use labrys_faults::types::{ActiveFault, Effect, Family};
 use labrys_host::{CommandLine, DaemonSpec, MembershipCommands};
@@ -15,7 +14,7 @@ use crate::inject::injector::{Node, StepError, StepResult};
 use crate::inject::journal::Entry;
 use crate::inject::resource::is_suspended;
 use crate::inject::restart::empty;
-use crate::inject::state::RunState;
+use crate::inject::state::{RunState, lock};
 use crate::poll::{Timeouts, machine_us};
 
 pub(super) struct Cluster<'a> {
@@ -302,7 +301,7 @@ impl<'a> Cluster<'a> {
         let daemon = DaemonSpec { program, args, ..previous };
         // Journal first: any later restart must use the new member's arguments.
         let daemons = BTreeMap::from([(name.to_owned(), daemon.clone())]);
-        let mut journal = node.run.journal.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut journal = lock(&node.run.journal);
         journal.append(&Entry::Daemons { daemons })?;
         self.started.borrow_mut().insert(name.to_owned(), id);
         self.node.set_daemon_spec(name, daemon.clone());

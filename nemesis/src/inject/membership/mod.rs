@@ -126,17 +126,13 @@ fn needs_undo(fault: &ActiveFault) -> bool {
 }
 
 fn was_refused(fault: &ActiveFault) -> bool {
-    has_effect(fault, |effect| matches!(effect, Effect::MembershipRefused { .. }))
+    fault.report.evidence.has(|effect| matches!(effect, Effect::MembershipRefused { .. }))
 }
 
 /// Returns whether a replacement may still be in progress, so that its nodes may not be voters.
 fn is_replacing(fault: &ActiveFault) -> bool {
     matches!(fault.resolved, Fault::Membership { change: MembershipChange::Replace, .. })
-        && has_effect(fault, |effect| matches!(effect, Effect::MembershipPending { .. }))
-}
-
-fn has_effect(fault: &ActiveFault, matches: fn(&Effect) -> bool) -> bool {
-    fault.report.evidence.details.iter().any(|seen| matches(&seen.effect))
+        && fault.report.evidence.has(|effect| matches!(effect, Effect::MembershipPending { .. }))
 }
 
 /// Returns the role of each node under the other active faults. The result does not depend on the

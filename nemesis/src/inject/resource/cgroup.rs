@@ -98,22 +98,14 @@ pub(super) fn get(host: &dyn Host, cgroup: &str, file: &str) -> Result<String, S
     Ok(cat(host, &format!("{cgroup}/{file}"))?.trim().to_owned())
 }
 
-/// Reads a named counter from a cgroup's file.
-pub(super) fn count(
-    host: &dyn Host,
-    cgroup: &str,
-    file: &str,
-    name: &str,
-) -> Result<u64, StepError> {
-    let number = number_after(&get(host, cgroup, file)?, name);
-    Ok(number.ok_or_else(|| format!("{cgroup}/{file} has no `{name}`"))?)
-}
-
 /// Returns how often the cgroup has hit its limit.
 pub(super) fn refusals(host: &dyn Host, limit: &Limit) -> Result<u64, StepError> {
     match limit.by {
         LimitMechanism::CgroupV1 => Ok(get(host, &limit.place, "memory.failcnt")?.parse()?),
-        LimitMechanism::CgroupV2 => count(host, &limit.place, "memory.events", "max"),
+        LimitMechanism::CgroupV2 => {
+            let times = number_after(&get(host, &limit.place, "memory.events")?, "max");
+            Ok(times.ok_or_else(|| format!("{}/memory.events has no `max`", limit.place))?)
+        }
         LimitMechanism::Signals | LimitMechanism::Rlimit => Ok(0),
     }
 }
@@ -128,14 +120,12 @@ pub(super) fn number_after(text: &str, name: &str) -> Option<u64> {
 /// if it exists.
 pub(super) fn remove(node: &Node<'_>, limit: &Limit) -> StepResult {
     let back_to = limit.back_to.as_deref().unwrap_or_else(|| parent(&limit.place));
-    let mut last_error = String::new();
-    let removed = node.run.timeouts.wait_for(|| {
-        // An exiting process stays in its cgroup for a moment.
-        let run = node.host.run("sh", &["-c", REMOVE, "sh", &limit.place, back_to]);
-        last_error = run.as_ref().err().map(ToString::to_string).unwrap_or_default();
-        Ok::<_, StepError>(run.is_ok().then_some(()))
-    })?;
-    Ok(removed.ok_or_else(|| format!("its control group cannot be removed: {last_error}"))?)
+    // An exiting process stays in its cgroup for a moment.
+    let removed = node
+        .run
+        .timeouts
+        .retry(|| node.host.run("sh", &["-c", REMOVE, "sh", &limit.place, back_to]).map(drop));
+    Ok(removed.map_err(|error| format!("its control group cannot be removed: {error}"))?)
 }
 
 const REMOVE: &str = "[ -d \"$1\" ] || exit 0; while read -r process; do echo \"$process\" > \
@@ -166,20 +156,12 @@ pub fn remove_control_groups(
     let timeouts = Timeouts { settle_ms, ..Timeouts::default() };
     let mut removed = Vec::new();
     for group in groups.filter(is_ours) {
-        let mut last_error = String::new();
-        let gone = timeouts.wait_for(|| match std::fs::remove_dir(&group) {
-            Ok(()) => {
-                removed.push(group.clone());
-                Ok(Some(()))
-            }
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Some(())),
-            // Killed processes stay in the cgroup for a moment.
-            Err(error) => {
-                last_error = error.to_string();
-                Ok::<_, std::io::Error>(None)
-            }
-        })?;
-        gone.ok_or_else(|| std::io::Error::other(format!("{}: {last_error}", group.display())))?;
+        // Killed processes stay in the cgroup for a moment.
+        let gone = timeouts.retry(|| match std::fs::remove_dir(&group) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            result => result.map(|()| removed.push(group.clone())),
+        });
+        gone.map_err(|error| std::io::Error::other(format!("{}: {error}", group.display())))?;
     }
     Ok(removed)
 }

@@ -54,7 +54,7 @@ impl Injector for Cpu {
         let answer = CpuLimiter::new(node, limit).live_status()?;
         let expected = lowest_share(node, limit, true);
         node.record(match answer.filter(|answer| Some(answer.percent) == expected) {
-            _ if node.is_gone(process)? => Effect::NoProcess,
+            _ if node.host.is_gone(process)? => Effect::NoProcess,
             Some(CpuLimitAnswer { percent, stops: times, used_ms, at_ms, .. }) => {
                 Effect::CpuLimited { process, percent, times, used_ms, at_ms }
             }
@@ -80,7 +80,7 @@ impl Injector for Cpu {
             return Ok(());
         }
         cpu_limiter.end()?;
-        if !is_paused(node, process) && !node.is_gone(process)? {
+        if !is_paused(node, process) && !node.host.is_gone(process)? {
             node.resume(process)?;
         }
         Ok(())
@@ -208,7 +208,7 @@ impl<'a> CpuLimiter<'a> {
     /// Returns the limiter's last response, if it is alive.
     fn live_status(&self) -> Result<Option<CpuLimitAnswer>, StepError> {
         let Some(answer) = self.answer()? else { return Ok(None) };
-        Ok((!self.node.is_gone(answer.cpu_limiter)?).then_some(answer))
+        Ok((!self.node.host.is_gone(answer.cpu_limiter)?).then_some(answer))
     }
 
     fn answer(&self) -> Result<Option<CpuLimitAnswer>, StepError> {

@@ -83,7 +83,7 @@ impl Injector for Memory {
                 }
             };
             node.unless_gone(process, released)?;
-            limit_log::log_end(node, limit, !node.is_gone(process)?, was_limit_hit);
+            limit_log::log_end(node, limit, !node.host.is_gone(process)?, was_limit_hit);
         }
         if node.live_daemon()?.is_none() { node.restart() } else { Ok(()) }
     }

@@ -13,7 +13,6 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use labrys_faults::lines;
 use labrys_faults::types::{Failure, Request};
@@ -26,6 +25,7 @@ use thiserror::Error;
 use super::engine::Engine;
 use super::journal::{Journal, JournalError, RunTag};
 use super::state::Programs;
+use crate::cpu_limiter::catch_termination;
 use crate::poll::Timeouts;
 
 /// Maximum size of a request: about a hundred times the request for the largest partition of a
@@ -100,12 +100,7 @@ pub fn start_high_priority_session() -> nix::Result<()> {
 pub fn ignore_terminal_signals() -> std::io::Result<()> {
     // Fails only for a process group leader, e.g. when started by a shell.
     let _ = nix::unistd::setsid();
-    for signal in
-        [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP]
-    {
-        signal_hook::flag::register(signal, Arc::new(AtomicBool::new(false)))?;
-    }
-    Ok(())
+    catch_termination().map(drop)
 }
 
 /// Serves requests until the input ends, then undoes all faults.
@@ -123,12 +118,8 @@ pub fn serve(
     let mut engine =
         Engine::new(config.run_tag, hosts, config.timeouts, journal).with_programs(config.programs);
     let looped = catch_unwind(AssertUnwindSafe(|| {
-        if let Err(failure) = engine.undo_all() {
-            return Err(ServeError::LeftBehind { failure, cause: None });
-        }
-        if let Err(failure) = engine.set_daemons(config.daemons) {
-            return Err(ServeError::Connection(std::io::Error::other(failure)));
-        }
+        engine.undo_all().map_err(|failure| ServeError::LeftBehind { failure, cause: None })?;
+        engine.set_daemons(config.daemons).map_err(std::io::Error::other)?;
         handle_requests(&mut engine, BufReader::new(input), output)
     }));
     let result = looped.unwrap_or(Err(ServeError::Panicked));
@@ -149,17 +140,13 @@ fn handle_requests(
         if text.is_empty() {
             break;
         }
+        let malformed = |detail: String| ServeError::Malformed { line, detail };
+        let request: Request =
+            serde_json::from_slice(&text).map_err(|error| malformed(error.to_string()))?;
         // A line without a newline means that the harness died while writing it.
-        let request: Request = match serde_json::from_slice(&text) {
-            Ok(request) if text.ends_with(b"\n") => request,
-            Ok(_) => {
-                return Err(ServeError::Malformed {
-                    line,
-                    detail: "the line is truncated".to_owned(),
-                });
-            }
-            Err(error) => return Err(ServeError::Malformed { line, detail: error.to_string() }),
-        };
+        if !text.ends_with(b"\n") {
+            return Err(malformed("the line is truncated".to_owned()));
+        }
         let outcome = engine.answer(request);
         if let Err(failure) = &outcome {
             tracing::warn!(%failure, "a request failed");

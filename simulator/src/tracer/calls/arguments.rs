@@ -87,4 +87,5 @@ emulations! {
     (A, B, C)
     (A, B, C, D)
     (A, B, C, D, E)
+    (A, B, C, D, E, F)
 }

@@ -8,7 +8,6 @@ use rustix::io::Errno;
 use super::call::{Call, Disposition, Failure, Outcome};
 use super::stamps::is_read_only;
 use crate::tracer::memory::{Address, Pointer};
-use crate::tracer::world::State;
 
 /// The operations of `struct iocb`.
 const READS: [u16; 2] = [0, 7];
@@ -43,7 +42,7 @@ pub fn wake_waiters(call: &mut Call<'_>) -> Outcome {
     for tid in call.world.threads_of(call.process) {
         let thread = &call.world.threads[&tid];
         let number = thread.call.as_ref().map(|pending| pending.registers.orig_rax.cast_signed());
-        if number == Some(libc::SYS_io_getevents) && matches!(thread.state, State::Blocked(_)) {
+        if number == Some(libc::SYS_io_getevents) {
             call.world.wake(tid);
         }
     }

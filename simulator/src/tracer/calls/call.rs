@@ -1,12 +1,12 @@
 //! [`Call`]: what an emulation can do with a stopped thread.
 
 use std::net::Ipv4Addr;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::event::{PollFd, PollFlags};
 use rustix::fs::{AtFlags, FileType, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl, makedev, statx};
-use rustix::io::{Errno, retry_on_intr};
+use rustix::io::Errno;
 use rustix::process::{PidfdGetfdFlags, pidfd_getfd};
 use syscalls::Sysno;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -16,8 +16,9 @@ use crate::Error;
 use crate::error::Doing;
 use crate::tracer::clock::{ClockKind, Deadline, MILLISECOND};
 use crate::tracer::memory::{Address, Memory, Pointer};
-use crate::tracer::sys::{self, Event, Plain, Registers, Tid, Until};
-use crate::tracer::world::{OnStop, Pending, Process, State, Wait, World};
+use crate::tracer::sandbox::link_of;
+use crate::tracer::sys::{self, Event, FileId, Plain, Registers, Tid, Until};
+use crate::tracer::world::{OnStop, Pending, Process, State, Thread, Wait, World};
 
 const EMULATING: &str = "emulating a system call";
 
@@ -50,15 +51,6 @@ pub enum Disposition {
     Block(Wait),
     /// The thread has ended.
     Gone,
-}
-
-/// A resource statistic for which the simulator reports a constant.
-#[derive(Clone, Copy)]
-pub enum Measurement {
-    ResidentSize,
-    FreeMemory,
-    FreeSpace,
-    Load,
 }
 
 pub enum Failure {
@@ -110,6 +102,10 @@ impl Descriptor {
         Descriptor::new(pidfd_getfd(&process.pidfd, descriptor, PidfdGetfdFlags::empty())?)
     }
 
+    pub fn id(&self) -> FileId {
+        (self.file_system, self.inode)
+    }
+
     /// Returns the path of the file, or a description such as `pipe:[12]`.
     pub fn path(&self) -> Option<PathBuf> {
         std::fs::read_link(self.link()).ok()
@@ -117,7 +113,7 @@ impl Descriptor {
 
     /// Returns the descriptor's link in `/proc`.
     pub fn link(&self) -> PathBuf {
-        format!("/proc/self/fd/{}", self.file.as_raw_fd()).into()
+        link_of(&self.file)
     }
 
     pub fn is_blocking(&self) -> Result<bool, Errno> {
@@ -125,9 +121,7 @@ impl Descriptor {
     }
 
     pub fn is_ready(&self, events: PollFlags) -> Result<bool, Errno> {
-        Ok(retry_on_intr(|| {
-            poll(&mut [PollFd::new(&self.file, events)], Some(&Timespec::default()))
-        })? > 0)
+        Ok(sys::poll_now(&mut [PollFd::new(&self.file, events)])? > 0)
     }
 
     /// Calls `body` with `O_NONBLOCK` set. No other thread runs meanwhile, so none can notice.
@@ -138,13 +132,12 @@ impl Descriptor {
         let flags = fcntl_getfl(&self.file)?;
         fcntl_setfl(&self.file, flags | OFlags::NONBLOCK)?;
         let result = body();
-        fcntl_setfl(self.file.as_fd(), flags)?;
+        fcntl_setfl(&self.file, flags)?;
         result
     }
 }
 
 /// The signals of a thread, one bit each.
-#[derive(Default)]
 pub struct Signals {
     pub pending: u64,
     pub blocked: u64,
@@ -192,8 +185,7 @@ pub struct Call<'c> {
 
 impl<'c> Call<'c> {
     pub fn new(world: &'c mut World, files: &'c mut Files, tid: Tid, pending: Pending) -> Call<'c> {
-        let process = world.thread(tid).process;
-        let machine = world.thread(tid).machine;
+        let Thread { process, machine, .. } = *world.thread(tid);
         Call {
             world,
             files,
@@ -237,9 +229,9 @@ impl<'c> Call<'c> {
             _ => declared,
         };
         let registers = self.registers();
-        positions.iter().for_each(|&position| {
-            self.hash(&registers[position].min(LOWEST_ADDRESS).to_le_bytes())
-        });
+        for &position in positions {
+            self.hash(&registers[position].min(LOWEST_ADDRESS).to_le_bytes());
+        }
     }
 
     /// Returns the address of a few hundred free bytes: below the red zone, the stack is not in
@@ -254,15 +246,10 @@ impl<'c> Call<'c> {
     }
 
     /// Reports in the summary that a node has read a fake statistic, so its reaction to other
-    /// values is untested.
-    pub fn note_faked(&mut self, measurement: Measurement) {
+    /// values is untested. `feature` names the real statistic.
+    pub fn note_faked(&mut self, feature: &str) {
         if self.world.is_on_node(self.tid) {
-            self.note_missing(match measurement {
-                Measurement::ResidentSize => "real resident sizes",
-                Measurement::FreeMemory => "real free memory",
-                Measurement::FreeSpace => "real free space",
-                Measurement::Load => "a real load",
-            });
+            self.note_missing(feature);
         }
     }
 
@@ -275,7 +262,7 @@ impl<'c> Call<'c> {
     /// Notes that the call modifies a file.
     pub fn note_write(&mut self, file: &Descriptor) {
         let now_ns = self.now_ns(ClockKind::Wall);
-        self.files.stamps.note_write(file.file_system, file.inode, now_ns);
+        self.files.stamps.note_write(file.id(), now_ns);
         self.record_on(file, None);
     }
 
@@ -301,8 +288,8 @@ impl<'c> Call<'c> {
     }
 
     pub fn descriptor(&mut self, descriptor: i32) -> Result<Descriptor, Failure> {
-        match self.files.take_descriptor(descriptor) {
-            Some(kept) => Ok(kept),
+        match self.files.kept.take_if(|(kept, _)| *kept == descriptor) {
+            Some((_, kept)) => Ok(kept),
             None => Ok(Descriptor::new(self.copy_of(descriptor)?)?),
         }
     }

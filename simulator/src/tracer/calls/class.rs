@@ -97,7 +97,7 @@ fn kind_of(call: &mut Call<'_>, fd: Fd) -> Result<Kind, Failure> {
             FileSystem::Memory | FileSystem::Proc | FileSystem::Other => Kind::Shared,
         };
     }
-    call.files.keep_descriptor(fd, descriptor);
+    call.files.kept = Some((fd, descriptor));
     Ok(kind)
 }
 

@@ -10,7 +10,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use rustix::io::Result;
 
-use crate::tracer::world::FileId;
+use crate::tracer::sys::FileId;
 
 /// Uses inotify(7) to learn when an inode is freed: when it has no link left, and is neither open
 /// nor mapped.

@@ -13,7 +13,7 @@ use rustix::fs::{FileType, Mode, OFlags, Timespec, fstatfs, makedev};
 use rustix::io::Errno;
 
 use super::arguments::Fd;
-use super::call::{Call, Descriptor, Disposition, Failure, Measurement, Outcome, is_error};
+use super::call::{Call, Descriptor, Disposition, Failure, Outcome, is_error};
 use super::deleted::DeletedFiles;
 use super::stamps::{Stamps, timespec};
 use super::{interfaces, requests};
@@ -22,7 +22,7 @@ use crate::device::Notice;
 use crate::tracer::clock::{ClockKind, MICROSECOND, SECOND};
 use crate::tracer::memory::{Address, Buffer, Pointer};
 use crate::tracer::sandbox::REPLACED;
-use crate::tracer::sys::{self, Readable};
+use crate::tracer::sys::{self, FileId, Readable};
 use crate::tracer::world::{Wait, identity};
 use crate::{Config, places};
 
@@ -37,11 +37,12 @@ pub enum FileSystem {
 }
 
 /// What is known about the files that programs have seen.
+#[derive(Default)]
 pub struct Files {
     pub stamps: Stamps,
     devices: BTreeMap<u64, u64>,
     /// The virtual inode numbers of the run's files, and of the host's.
-    inodes: [FxHashMap<(u64, u64), u64>; 2],
+    inodes: [FxHashMap<FileId, u64>; 2],
     /// `None` if this run does not reuse inode numbers, which holds for half of the seeds.
     pub deleted: Option<DeletedFiles>,
     /// The file that the running thread's call creates, if it may get the number of a deleted one.
@@ -51,7 +52,7 @@ pub struct Files {
     /// The paths in the replaced directories that lead to files of the host.
     views: Vec<PathBuf>,
     /// A descriptor that was copied to classify the current call, cached for its emulation.
-    kept: Option<(Fd, Descriptor)>,
+    pub kept: Option<(Fd, Descriptor)>,
 }
 
 impl Files {
@@ -76,23 +77,11 @@ impl Files {
         );
         Files {
             stamps: Stamps::new(started),
-            devices: BTreeMap::new(),
-            inodes: Default::default(),
             deleted: config.seed.fork("inodes").rng().random::<bool>().then(DeletedFiles::default),
-            creating: None,
-            cookies: FxHashMap::default(),
             file_systems,
             views,
-            kept: None,
+            ..Files::default()
         }
-    }
-
-    pub fn keep_descriptor(&mut self, fd: Fd, descriptor: Descriptor) {
-        self.kept = Some((fd, descriptor));
-    }
-
-    pub fn take_descriptor(&mut self, fd: Fd) -> Option<Descriptor> {
-        self.kept.take_if(|(kept, _)| *kept == fd).map(|(_, descriptor)| descriptor)
     }
 
     /// Drops the cached descriptor. This must happen before any thread runs, because the thread may
@@ -192,13 +181,6 @@ impl Named {
     }
 }
 
-/// The fields of a file's metadata that are virtual.
-struct Identity {
-    device: u64,
-    inode: u64,
-    modified: Timespec,
-}
-
 /// Returns a path by which the supervisor reaches the file.
 pub fn path_from_outside(call: &Call<'_>, named: Named) -> Result<PathBuf, Errno> {
     let path = if named.path == 0 { Vec::new() } else { call.memory.path(named.path)? };
@@ -227,9 +209,10 @@ pub fn path_from_outside(call: &Call<'_>, named: Named) -> Result<PathBuf, Errno
 }
 
 /// Returns the virtual modification time of a file.
-fn modification_time(call: &mut Call<'_>, named: Named, real: &Identity) -> Timespec {
-    if call.files.is_machine(real.device) || call.files.stamps.is_virtual(real.modified) {
-        return real.modified;
+fn modification_time(call: &mut Call<'_>, named: Named, id: FileId, real: Timespec) -> Timespec {
+    let (device, _) = id;
+    if call.files.is_machine(device) || call.files.stamps.is_virtual(real) {
+        return real;
     }
     let now_ns = call.now_ns(ClockKind::Wall);
     let path = path_from_outside(call, named);
@@ -240,7 +223,7 @@ fn modification_time(call: &mut Call<'_>, named: Named, real: &Identity) -> Time
     let mut files = [OFlags::NOFOLLOW, OFlags::empty()]
         .into_iter()
         .filter_map(|flags| Descriptor::new(open(flags)?).ok());
-    let file = files.find(|file| (file.file_system, file.inode) == (real.device, real.inode));
+    let file = files.find(|file| file.id() == id);
     file.and_then(|file| call.files.stamps.modification_time(&file.file, now_ns).ok())
         .unwrap_or(timespec(call.world.epoch_ns))
 }
@@ -261,15 +244,15 @@ pub fn fstatat(
 ) -> Outcome {
     call.execute_then(|call, returned| {
         let mut stat = call.memory.get(result)?;
-        let modified = Timespec { tv_sec: stat.st_mtime, tv_nsec: stat.st_mtime_nsec };
-        let real = Identity { device: stat.st_dev, inode: stat.st_ino, modified };
-        stat.st_dev = makedev(0, call.files.device(real.device));
-        stat.st_ino = call.files.inode(real.device, real.inode);
+        let real = Timespec { tv_sec: stat.st_mtime, tv_nsec: stat.st_mtime_nsec };
+        let file = (stat.st_dev, stat.st_ino);
+        let (device, inode) = file;
+        stat.st_dev = makedev(0, call.files.device(device));
+        stat.st_ino = call.files.inode(device, inode);
         [stat.st_uid, stat.st_gid] =
-            [stat.st_uid, stat.st_gid].map(|id| call.files.owner(real.device, id));
-        let modified = modification_time(call, Named { directory, path }, &real);
-        let times =
-            [modified, modified, call.files.stamps.change_time(real.device, real.inode, modified)];
+            [stat.st_uid, stat.st_gid].map(|id| call.files.owner(device, id));
+        let modified = modification_time(call, Named { directory, path }, file, real);
+        let times = [modified, modified, call.files.stamps.change_time(file, modified)];
         [stat.st_atime, stat.st_mtime, stat.st_ctime] = times.map(|time| time.tv_sec);
         [stat.st_atime_nsec, stat.st_mtime_nsec, stat.st_ctime_nsec] =
             times.map(|time| time.tv_nsec);
@@ -298,24 +281,20 @@ pub fn statx(
         return Ok(Disposition::Return(returned));
     }
     let mut stat = call.memory.get(result)?;
-    let modified =
-        Timespec { tv_sec: stat.stx_mtime.tv_sec, tv_nsec: stat.stx_mtime.tv_nsec.into() };
-    let real = Identity {
-        device: makedev(stat.stx_dev_major, stat.stx_dev_minor),
-        inode: stat.stx_ino,
-        modified,
-    };
+    let real = Timespec { tv_sec: stat.stx_mtime.tv_sec, tv_nsec: stat.stx_mtime.tv_nsec.into() };
+    let file = (makedev(stat.stx_dev_major, stat.stx_dev_minor), stat.stx_ino);
+    let (device, inode) = file;
     stat.stx_mask = libc::STATX_BASIC_STATS;
     stat.stx_dev_major = 0;
-    stat.stx_dev_minor = call.files.device(real.device);
-    stat.stx_ino = call.files.inode(real.device, real.inode);
+    stat.stx_dev_minor = call.files.device(device);
+    stat.stx_ino = call.files.inode(device, inode);
     [stat.stx_uid, stat.stx_gid] =
-        [stat.stx_uid, stat.stx_gid].map(|id| call.files.owner(real.device, id));
-    let time = modification_time(call, Named { directory, path }, &real);
+        [stat.stx_uid, stat.stx_gid].map(|id| call.files.owner(device, id));
+    let time = modification_time(call, Named { directory, path }, file, real);
     for stamp in [&mut stat.stx_atime, &mut stat.stx_btime, &mut stat.stx_mtime] {
         (stamp.tv_sec, stamp.tv_nsec) = (time.tv_sec, time.tv_nsec as u32);
     }
-    let changed = call.files.stamps.change_time(real.device, real.inode, time);
+    let changed = call.files.stamps.change_time(file, time);
     (stat.stx_ctime.tv_sec, stat.stx_ctime.tv_nsec) = (changed.tv_sec, changed.tv_nsec as u32);
     call.memory.set(result, stat)?;
     // Zero the extended fields, which begin with the mount ID.
@@ -329,7 +308,7 @@ pub fn statx(
 pub fn statfs(call: &mut Call<'_>, _file: u64, result: Pointer<libc::statfs>) -> Outcome {
     const TOTAL: u64 = 1 << 26;
     call.execute_then(|call, returned| {
-        call.note_faked(Measurement::FreeSpace);
+        call.note_faked("real free space");
         let mut system = call.memory.get(result)?;
         let is_full = system.f_type == libc::FUSE_SUPER_MAGIC && system.f_bfree == 0;
         [system.f_blocks, system.f_files] = [TOTAL; 2];
@@ -431,7 +410,7 @@ pub fn fsync(call: &mut Call<'_>, fd: Fd) -> Outcome {
     call.record_on(&file, None);
     // A process's first sync of a file gets no extra latency. During recovery a database may sync a
     // thousand unmodified files, which is fast even on a slow disk.
-    let is_first = call.world.process_of(call.tid).synced.insert((file.file_system, file.inode));
+    let is_first = call.world.process_of(call.tid).synced.insert(file.id());
     let added_us = if is_first { 0 } else { call.world.sync_latency_us };
     Ok(wait_for_disk(call, added_us).unwrap_or(Disposition::Pass))
 }

@@ -3,11 +3,11 @@
 use libc::{FUTEX_OWNER_DIED, FUTEX_TID_MASK, FUTEX_WAITERS, timespec};
 use rustix::io::Errno;
 
-use super::arguments::Argument;
 use super::call::{Call, Disposition, Failure, Outcome};
 use crate::error::Doing;
 use crate::tracer::clock::{ClockKind, Deadline};
-use crate::tracer::memory::Pointer;
+use crate::tracer::maps::Mapping;
+use crate::tracer::memory::{Address, Pointer};
 use crate::tracer::sys::Tid;
 use crate::tracer::world::{FutexKey, Queued, World};
 
@@ -22,34 +22,17 @@ struct Futex {
     is_private: bool,
 }
 
-/// The last four arguments, whose meaning depends on the operation.
-pub struct Operands {
-    value: u32,
-    /// For the operations that requeue, a second count.
-    timeout: Pointer<timespec>,
-    third: u32,
-}
-
-impl Argument for Operands {
-    const REGISTERS: usize = 4;
-
-    fn from_registers(registers: &[u64]) -> Self {
-        // The address of the second futex, in `registers[2]`, is never needed.
-        Operands {
-            value: registers[0] as u32,
-            timeout: Pointer::new(registers[1]),
-            third: registers[3] as u32,
-        }
-    }
-}
-
+/// The meaning of the last four arguments depends on the operation. For those that requeue,
+/// `timeout` is a second count.
 pub fn futex(
     call: &mut Call<'_>,
     word: Pointer<u32>,
     operation: i32,
-    operands: Operands,
+    value: u32,
+    timeout: Pointer<timespec>,
+    _second_word: Address,
+    third: u32,
 ) -> Outcome {
-    let Operands { value, timeout, third } = operands;
     if !word.0.is_multiple_of(4) {
         return Err(Errno::INVAL.into());
     }
@@ -177,28 +160,11 @@ fn key_of(call: &Call<'_>, futex: Futex) -> Result<FutexKey, Failure> {
         return Ok(private);
     }
     let maps = std::fs::read(format!("/proc/{}/maps", call.tid)).doing("reading a memory map")?;
-    Ok(String::from_utf8_lossy(&maps)
-        .lines()
-        .find_map(|line| shared_key(line, address))
-        .unwrap_or(private))
-}
-
-/// Returns the key of `address` if this line of `/proc/PID/maps` describes a shared mapping that
-/// contains it.
-fn shared_key(line: &str, address: u64) -> Option<FutexKey> {
-    let hexadecimal = |text| u64::from_str_radix(text, 16).ok();
-    let mut fields = line.split(' ');
-    let (start, end) = fields.next()?.split_once('-')?;
-    let start = hexadecimal(start)?;
-    let end = hexadecimal(end)?;
-    if !(start..end).contains(&address) || !fields.next()?.ends_with('s') {
-        return None;
-    }
-    let offset = hexadecimal(fields.next()?)? + address - start;
-    let (major, minor) = fields.next()?.split_once(':')?;
-    Some(FutexKey::Shared {
-        device: (hexadecimal(major)?, hexadecimal(minor)?),
-        inode: fields.next()?.parse().ok()?,
-        offset,
+    let maps = String::from_utf8_lossy(&maps);
+    Ok(match Mapping::at(&maps, address) {
+        Some(mapping) if mapping.access.ends_with('s') => {
+            FutexKey::Shared { file: mapping.file, offset: mapping.offset_of(address) }
+        }
+        Some(_) | None => private,
     })
 }

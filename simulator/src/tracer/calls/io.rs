@@ -15,7 +15,7 @@ use rustix::io::Errno;
 use rustix::net::sockopt::{Timeout, socket_send_buffer_size, socket_timeout};
 use rustix::net::{SendFlags, send};
 
-use super::arguments::{Argument, Fd};
+use super::arguments::Fd;
 use super::call::{Call, Descriptor, Disposition, Failure, Outcome, is_error};
 use super::options::UDP_SEGMENT;
 use super::sockets::{self, take_error};
@@ -61,28 +61,19 @@ pub fn preadv(
     read_into(call, fd, &call.memory.buffers(buffers, count)?, Some(offset))
 }
 
-/// The offset of preadv2(2) and pwritev2(2), or `None` for the position of the file.
-pub struct Offset(Option<u64>);
-
-impl Argument for Offset {
-    /// The second register has the high half, on 32-bit processors only.
-    const REGISTERS: usize = 2;
-
-    fn from_registers(registers: &[u64]) -> Self {
-        Offset(registers[0].cast_signed().try_into().ok())
-    }
-}
-
+/// A negative `offset` stands for the position of the file. Only 32-bit processors use the high
+/// half.
 pub fn preadv2(
     call: &mut Call<'_>,
     fd: Fd,
     buffers: Pointer<iovec>,
     count: u64,
-    Offset(offset): Offset,
+    offset: i64,
+    _high_half: u64,
     flags: i32,
 ) -> Outcome {
     check_not_waiting(flags)?;
-    read_into(call, fd, &call.memory.buffers(buffers, count)?, offset)
+    read_into(call, fd, &call.memory.buffers(buffers, count)?, offset.try_into().ok())
 }
 
 /// Rejects `RWF_NOWAIT`, as many file systems do. Its result would depend on the host's page cache.
@@ -241,7 +232,8 @@ pub fn pwritev2(
     fd: Fd,
     buffers: Pointer<iovec>,
     count: u64,
-    _: Offset,
+    _offset: i64,
+    _high_half: u64,
     flags: i32,
 ) -> Outcome {
     check_not_waiting(flags)?;
@@ -308,10 +300,10 @@ fn write_from(call: &mut Call<'_>, fd: Fd, output: &Output) -> Outcome {
             call.world.thread(call.tid).idle_calls = 0;
         }
     }
-    if descriptor.kind == FileType::RegularFile && call.files.is_in_proc(&descriptor)? {
-        return proc::write(&descriptor);
-    }
     if descriptor.kind == FileType::RegularFile {
+        if call.files.is_in_proc(&descriptor)? {
+            return proc::write(&descriptor);
+        }
         call.note_write(&descriptor);
         if fd > libc::STDERR_FILENO {
             call.world.messages.note_disk_write(call.machine);
@@ -364,13 +356,13 @@ fn part_that_may_fit(descriptor: &Descriptor, output: &Output) -> Result<Vec<Buf
     {
         return Ok(buffers);
     }
-    let mut room = if descriptor.kind == FileType::Socket {
-        // The kernel accepts another piece for as long as the buffer is not full.
-        MAX_PIPE_BYTES.max(2 * socket_send_buffer_size(&descriptor.file)? as u64)
-    } else if descriptor.kind == FileType::Fifo {
-        MAX_PIPE_BYTES
-    } else {
-        return Ok(buffers);
+    let mut room = match descriptor.kind {
+        FileType::Socket => {
+            // The kernel accepts another piece for as long as the buffer is not full.
+            MAX_PIPE_BYTES.max(2 * socket_send_buffer_size(&descriptor.file)? as u64)
+        }
+        FileType::Fifo => MAX_PIPE_BYTES,
+        _ => return Ok(buffers),
     };
     for buffer in &mut buffers {
         buffer.length = buffer.length.min(room);
@@ -395,7 +387,8 @@ fn send_datagram(call: &mut Call<'_>, descriptor: &Descriptor, output: &Output) 
         };
     for part in parts {
         network.send_datagram(
-            (descriptor.inode, descriptor.file.as_fd()),
+            descriptor.inode,
+            descriptor.file.as_fd(),
             to,
             part.to_vec(),
             call.world.now_ns,

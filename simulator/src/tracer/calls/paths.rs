@@ -82,7 +82,7 @@ fn expect_deletion(call: &mut Call<'_>, path: &Path) {
         && let Ok(file) = handle(call, path)
         && file.kind == FileType::RegularFile
         && let Some(deleted) = &mut call.files.deleted
-        && deleted.watch(&file.link(), (file.file_system, file.inode)).is_err()
+        && deleted.watch(&file.link(), file.id()).is_err()
     {
         call.note_missing(
             "the reuse of inode numbers, for lack of inotify watches on this machine",
@@ -126,7 +126,7 @@ pub fn change_attributes_of(call: &mut Call<'_>, fd: Fd) -> Outcome {
 fn note_attributes(call: &mut Call<'_>, file: &Descriptor) {
     if !is_read_only(&file.file) {
         let now_ns = call.now_ns(ClockKind::Wall);
-        call.files.stamps.note_attributes(file.file_system, file.inode, now_ns);
+        call.files.stamps.note_attributes(file.id(), now_ns);
     }
 }
 
@@ -213,15 +213,11 @@ fn blocks_on_fifo(flags: i32) -> bool {
 /// Opens a named pipe once its other end is open (fifo(7)). While a reader waits, the supervisor
 /// holds that end for it.
 fn open_fifo(call: &mut Call<'_>, path: &Path, named: Named, flags: i32, mode: u64) -> Outcome {
+    let open_end = |access: OFlags| {
+        rustix::fs::open(path, access | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())
+    };
     if flags & libc::O_ACCMODE == libc::O_RDONLY {
-        let open = || {
-            rustix::fs::open(
-                path,
-                OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC,
-                Mode::empty(),
-            )
-        };
-        let reader = call.pending.fifo.take().map_or_else(open, Ok)?;
+        let reader = call.pending.fifo.take().map_or_else(|| open_end(OFlags::RDONLY), Ok)?;
         if !has_had_writer(call.pending.fifo.insert(reader))? {
             return call.retry();
         }
@@ -238,11 +234,7 @@ fn open_fifo(call: &mut Call<'_>, path: &Path, named: Named, flags: i32, mode: u
     if call.pending.fifo.is_some() {
         // The writer may have closed already. `poll` reports a hang-up only if a writer has opened
         // the FIFO since the reader did, so open one briefly.
-        let _ = rustix::fs::open(
-            path,
-            OFlags::WRONLY | OFlags::NONBLOCK | OFlags::CLOEXEC,
-            Mode::empty(),
-        );
+        let _ = open_end(OFlags::WRONLY);
     }
     Ok(Disposition::Return(result))
 }

@@ -6,12 +6,13 @@ use std::os::fd::OwnedFd;
 use libc::{pollfd, timespec, timeval};
 use rustix::buffer::spare_capacity;
 use rustix::event::{PollFd, PollFlags, Timespec, epoll};
-use rustix::io::{Errno, retry_on_intr};
+use rustix::io::Errno;
 
 use super::arguments::Fd;
 use super::call::{Call, Disposition, Failure, Outcome};
 use crate::tracer::clock::{MICROSECOND, MILLISECOND};
 use crate::tracer::memory::{Address, Pointer, Time};
+use crate::tracer::sys::poll_now;
 
 /// The signals that are blocked during a call, or null.
 type Mask = Pointer<u64>;
@@ -53,7 +54,7 @@ fn readiness(
     }
     let mut polled: Vec<PollFd<'_>> =
         descriptors.iter().map(|(file, events)| PollFd::new(file, *events)).collect();
-    if retry_on_intr(|| rustix::event::poll(&mut polled, Some(&Timespec::default())))? == 0 {
+    if poll_now(&mut polled)? == 0 {
         return without_events(call, descriptors, timeout_ns, mask);
     }
     call.world.thread(call.tid).idle_calls = 0;

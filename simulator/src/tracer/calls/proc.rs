@@ -9,8 +9,11 @@ use rand::Rng as _;
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
-use super::call::{Call, Descriptor, Disposition, Measurement, Outcome};
-use super::system::{FREE_MEMORY_BYTES, MEMORY_BYTES, RELEASE, RESIDENT_BYTES, ticks};
+use super::call::{Call, Descriptor, Disposition, Outcome};
+use super::system::{
+    FREE_MEMORY_BYTES, MEMORY_BYTES, REAL_FREE_MEMORY, REAL_RESIDENT_SIZES, RELEASE,
+    RESIDENT_BYTES, ticks,
+};
 use crate::tracer::clock::{ClockKind, SECOND, first_uptime_ns};
 use crate::tracer::memory::Buffer;
 use crate::tracer::sys::Tid;
@@ -111,9 +114,7 @@ fn content(
         [pid, name] | [_, "task", pid, name] if pid.parse::<Tid>().is_ok() => {
             // A container can mount one file at the path of another, which the supervisor would
             // then read for it.
-            if identity(path).map_err(|_| Errno::SRCH)?
-                != (descriptor.file_system, descriptor.inode)
-            {
+            if identity(path).map_err(|_| Errno::SRCH)? != descriptor.id() {
                 return Err(Errno::ACCESS);
             }
             of_process(call, pid.parse().map_err(|_| Errno::SRCH)?, name, path)
@@ -162,8 +163,8 @@ fn of_machine(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
     let free_kb = FREE_MEMORY_BYTES / 1024;
     let uptime_ns = call.now_ns(ClockKind::Monotonic);
     match name {
-        "meminfo" => call.note_faked(Measurement::FreeMemory),
-        "loadavg" | "stat" => call.note_faked(Measurement::Load),
+        "meminfo" => call.note_faked(REAL_FREE_MEMORY),
+        "loadavg" | "stat" => call.note_faked("a real load"),
         _ => {}
     }
     Ok(match name {
@@ -254,7 +255,7 @@ fn of_process(
     path: &str,
 ) -> Result<Option<Vec<u8>>, Errno> {
     if matches!(name, "stat" | "statm" | "status") {
-        call.note_faked(Measurement::ResidentSize);
+        call.note_faked(REAL_RESIDENT_SIZES);
     }
     let text = match name {
         "cmdline" | "comm" | "environ" | "limits" | "children" => return Ok(None),

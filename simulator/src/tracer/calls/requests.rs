@@ -35,7 +35,7 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
             world.network.set_rule(name, Some(Rule::new(from, to, impairment, now_ns)), now_ns);
         }
         Request::Affected(name) => {
-            return world.network.rule(&name).map(|rule| rule.affected.into()).ok_or(Errno::NOENT);
+            return Ok(world.network.links.rules.get(&name).ok_or(Errno::NOENT)?.affected.into());
         }
         Request::Repair(name) => {
             world.messages.traps.retain(|trap| trap.name != name);
@@ -61,7 +61,9 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
                 .filter(|((from, to), _)| *to == address && from != to);
             return Ok(links.map(|(_, bytes)| bytes).sum::<u64>().into());
         }
-        Request::Role { address, role, log } => world.messages.add_role(address, role, log),
+        Request::Role { address, role, log } => {
+            world.messages.roles.insert(address, (role, log));
+        }
         Request::Arm(trap) if world.messages.fired.contains_key(&trap.name) => {}
         Request::Arm(trap) => world.messages.traps.push(trap),
         Request::Fired(name) => {

@@ -85,7 +85,8 @@ pub fn check_name(call: &Call<'_>, name: Buffer) -> Result<(), Errno> {
     if is_reserved { Err(Errno::PERM) } else { Ok(()) }
 }
 
-/// Reads the address to which a simulated socket connects or sends.
+/// Reads the address to which a simulated socket connects or sends. An unspecified one means the
+/// loopback address.
 pub fn destination(
     call: &mut Call<'_>,
     id: SocketId,

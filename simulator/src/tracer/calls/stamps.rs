@@ -6,7 +6,7 @@
 //! which it is first seen.
 
 use std::collections::BTreeSet;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -17,19 +17,22 @@ use rustix::fs::{
 use rustix::io::Errno;
 
 use crate::tracer::clock::SECOND;
+use crate::tracer::sandbox::link_of;
+use crate::tracer::sys::FileId;
 
 /// A margin for the kernel's file timestamps, which lag behind its clock by up to a tick (10 ms at
 /// `CONFIG_HZ=100`).
 const LAG: Duration = Duration::from_millis(50);
 
+#[derive(Default)]
 pub struct Stamps {
     /// The real time before which no file of the run was modified.
     started: Timespec,
-    /// By file system and inode, the wall time of the last write that has not been seen yet.
-    written_ns: FxHashMap<(u64, u64), i64>,
+    /// For each file, the wall time of the last write that has not been seen yet.
+    written_ns: FxHashMap<FileId, i64>,
     /// Likewise, the wall time of the last write, or change of a mode, an owner or the times
     /// themselves.
-    changed_ns: FxHashMap<(u64, u64), i64>,
+    changed_ns: FxHashMap<FileId, i64>,
     /// The virtual timestamps assigned so far. Their value alone cannot tell them from real ones,
     /// because a replay may run at the very time that its virtual clocks show.
     given_ns: BTreeSet<i64>,
@@ -53,13 +56,7 @@ impl Stamps {
     /// `started` is the real time before the sandbox was set up.
     pub fn new(started: SystemTime) -> Stamps {
         let since = started.duration_since(SystemTime::UNIX_EPOCH + LAG).unwrap_or_default();
-        Stamps {
-            started: timespec(since.as_nanos() as i64),
-            written_ns: FxHashMap::default(),
-            changed_ns: FxHashMap::default(),
-            given_ns: BTreeSet::new(),
-            changing: Vec::new(),
-        }
+        Stamps { started: timespec(since.as_nanos() as i64), ..Stamps::default() }
     }
 
     /// Returns whether a time is known not to be one of the kernel's stamps.
@@ -67,18 +64,18 @@ impl Stamps {
         time.tv_sec > real_time_s() + 1 || self.has_given(time)
     }
 
-    pub fn note_write(&mut self, file_system: u64, inode: u64, now_ns: i64) {
-        self.written_ns.insert((file_system, inode), now_ns);
-        self.changed_ns.entry((file_system, inode)).and_modify(|time_ns| *time_ns = now_ns);
+    pub fn note_write(&mut self, file: FileId, now_ns: i64) {
+        self.written_ns.insert(file, now_ns);
+        self.changed_ns.entry(file).and_modify(|time_ns| *time_ns = now_ns);
     }
 
-    pub fn note_attributes(&mut self, file_system: u64, inode: u64, now_ns: i64) {
-        self.changed_ns.insert((file_system, inode), now_ns);
+    pub fn note_attributes(&mut self, file: FileId, now_ns: i64) {
+        self.changed_ns.insert(file, now_ns);
     }
 
     /// Returns the `ctime` of a file, given its virtual time of modification.
-    pub fn change_time(&self, file_system: u64, inode: u64, modified: Timespec) -> Timespec {
-        match self.changed_ns.get(&(file_system, inode)).copied().map(timespec) {
+    pub fn change_time(&self, file: FileId, modified: Timespec) -> Timespec {
+        match self.changed_ns.get(&file).copied().map(timespec) {
             // An `mtime` that the program set says nothing about `ctime`. One that we assigned may
             // come from a later write through a mapping.
             Some(changed) if self.has_given(modified) => changed.max(modified),
@@ -132,7 +129,6 @@ impl Stamps {
         self.given_ns.insert(time_ns);
         let time = timespec(time_ns);
         let times = Timestamps { last_access: time, last_modification: time };
-        utimensat(CWD, format!("/proc/self/fd/{}", file.as_raw_fd()), &times, AtFlags::empty())
-            .map(|()| time)
+        utimensat(CWD, link_of(file), &times, AtFlags::empty()).map(|()| time)
     }
 }

@@ -7,13 +7,13 @@ use libc::{rusage, sembuf, semid_ds, shmid_ds, timespec};
 use rustix::io::Errno;
 use rustix::process::{Pid, Resource, Rlimit};
 
-use super::call::{Call, Disposition, Measurement, Outcome, is_error};
+use super::call::{Call, Disposition, Outcome, is_error};
 use super::io::fill_randomly;
 use crate::tracer::clock::{ClockKind, SECOND};
 use crate::tracer::memory::{Address, Buffer, Pointer, Time};
 use crate::tracer::sys::{Plain, Readable, Tid};
 use crate::tracer::vdso::PAGE_BYTES;
-use crate::tracer::world::{State, TICKS_PER_SECOND};
+use crate::tracer::world::TICKS_PER_SECOND;
 
 /// The memory size that programs see. It is fixed because programs size their heaps and caches by
 /// it.
@@ -24,6 +24,10 @@ pub const FREE_MEMORY_BYTES: u64 = 6 << 30;
 /// The resident size reported for every process. The value is arbitrary; the real one is
 /// nondeterministic.
 pub const RESIDENT_BYTES: u64 = 32 << 20;
+
+/// What a run lacks if a node reads one of the two values above.
+pub const REAL_FREE_MEMORY: &str = "real free memory";
+pub const REAL_RESIDENT_SIZES: &str = "real resident sizes";
 
 /// The result of getpriority(2) for a nice value of 0.
 pub const NORMAL_PRIORITY: i64 = 20;
@@ -50,7 +54,7 @@ pub fn uname(call: &mut Call<'_>, names: Pointer<libc::utsname>) -> Outcome {
 }
 
 pub fn getrusage(call: &mut Call<'_>, who: i32, result: Pointer<rusage>) -> Outcome {
-    call.note_faked(Measurement::ResidentSize);
+    call.note_faked(REAL_RESIDENT_SIZES);
     let mut usage = rusage::zeroed();
     usage.ru_maxrss = (RESIDENT_BYTES / 1024).cast_signed();
     if who != libc::RUSAGE_CHILDREN {
@@ -76,13 +80,7 @@ pub fn prlimit(
     let layout = call.world.process_of(call.tid).layout;
     let limits_itself =
         resource == Resource::As as u32 && !new.is_null() && [0, call.process].contains(&pid);
-    let has_memory_of_parent = || {
-        call.world
-            .threads
-            .values()
-            .any(|thread| matches!(thread.state, State::Vforked(child) if child == call.tid))
-    };
-    if !limits_itself || !layout.is_gap_mapped || has_memory_of_parent() {
+    if !limits_itself || !layout.is_gap_mapped || call.world.vfork_parent(call.tid).is_some() {
         return Ok(Disposition::Pass);
     }
     // The thread can make only one call, so the supervisor sets the limit.
@@ -106,7 +104,7 @@ pub fn times(call: &mut Call<'_>, result: Pointer<libc::tms>) -> Outcome {
 }
 
 pub fn sysinfo(call: &mut Call<'_>, result: Pointer<libc::sysinfo>) -> Outcome {
-    call.note_faked(Measurement::FreeMemory);
+    call.note_faked(REAL_FREE_MEMORY);
     call.memory.write(result.0, &[0; size_of::<libc::sysinfo>()])?;
     call.memory.set(
         result.field(offset_of!(libc::sysinfo, uptime)),

@@ -4,7 +4,7 @@
 //! buffering and the polling, and no kernel timer is involved.
 
 use std::collections::VecDeque;
-use std::net::SocketAddrV4;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::OwnedFd;
 
 use rustix::io::Errno;
@@ -166,6 +166,10 @@ fn is_closed(peer: &OwnedFd) -> bool {
 pub struct Connection {
     /// The ends, at the indices [`CLIENT`] and [`SERVER`].
     pub ends: [End; 2],
+    /// The machine of each end.
+    pub machines: [Ipv4Addr; 2],
+    /// When it must next advance.
+    pub due_ns: Option<i64>,
 }
 
 /// The context that a connection needs to send and deliver segments.
@@ -289,32 +293,32 @@ impl Connection {
             {
                 return;
             }
-            let segment = match recv(socket, &mut *wire.scratch, RecvFlags::DONTWAIT) {
+            match recv(socket, &mut *wire.scratch, RecvFlags::DONTWAIT) {
                 Err(Errno::AGAIN) => return,
                 Ok((0, _)) if end.resets_on_close && is_closed(socket) => {
-                    (end.socket, end.state) = (None, State::Broken);
-                    Segment::Reset
+                    self.break_off(from, wire)
                 }
                 Ok((0, _)) => {
                     end.has_sent_fin = true;
                     if !end.has_received_fin {
                         end.waits_until_ns = wire.now_ns + TIME_WAIT_NS;
                     }
-                    Segment::Fin
+                    self.send(from, Segment::Fin, wire.links, wire.now_ns);
                 }
                 Ok((count, _)) => {
                     end.outgoing_bytes += count;
                     self.send_data(from, count, wire);
-                    continue;
                 }
                 // The program closed the socket without reading everything.
-                Err(_) => {
-                    (end.socket, end.state) = (None, State::Broken);
-                    Segment::Reset
-                }
-            };
-            self.send(from, segment, wire.links, wire.now_ns);
+                Err(_) => self.break_off(from, wire),
+            }
         }
+    }
+
+    /// Gives up an end whose socket is gone, and sends a reset to its peer.
+    fn break_off(&mut self, side: usize, wire: &mut Wire<'_>) {
+        (self.ends[side].socket, self.ends[side].state) = (None, State::Broken);
+        self.send(side, Segment::Reset, wire.links, wire.now_ns);
     }
 
     /// Sends the first `count` bytes of the scratch space.
@@ -422,8 +426,7 @@ impl Connection {
                 // The connection is gone at this end. What the program sent before it closed the
                 // socket still arrives before the reset.
                 self.collect(to, wire);
-                (self.ends[to].socket, self.ends[to].state) = (None, State::Broken);
-                self.send(to, Segment::Reset, wire.links, wire.now_ns);
+                self.break_off(to, wire);
                 bytes.len()
             }
         };

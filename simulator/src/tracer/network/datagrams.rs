@@ -51,16 +51,14 @@ impl Network {
     /// Sends a datagram to `to`, or else to the socket's peer.
     pub fn send_datagram(
         &mut self,
-        (id, file): (SocketId, BorrowedFd<'_>),
+        id: SocketId,
+        file: BorrowedFd<'_>,
         to: Option<SocketAddrV4>,
         bytes: Vec<u8>,
         now_ns: i64,
     ) -> Result<()> {
         let peer = self.sockets[&id].peer;
-        let mut to = to.or(peer).ok_or(Errno::DESTADDRREQ)?;
-        if to.ip().is_unspecified() {
-            to.set_ip(Ipv4Addr::LOCALHOST);
-        }
+        let to = to.or(peer).ok_or(Errno::DESTADDRREQ)?;
         if bytes.len() > LARGEST_BYTES {
             return Err(Errno::MSGSIZE);
         }

@@ -121,21 +121,12 @@ impl Socket {
     }
 }
 
-/// A connection, and what the network knows about it.
-struct Entry {
-    connection: Connection,
-    /// The machine of each end.
-    machines: [Ipv4Addr; 2],
-    /// When it must next advance.
-    due_ns: Option<i64>,
-}
-
 pub struct Network {
     /// The machine of each address.
     pub machines: FxHashMap<Ipv4Addr, Ipv4Addr>,
     pub sockets: BTreeMap<SocketId, Socket>,
     /// All connections so far.
-    connections: Vec<Entry>,
+    connections: Vec<Connection>,
     pub links: Links,
     /// The connections that are due, by time.
     agenda: BTreeSet<(i64, usize)>,
@@ -175,7 +166,7 @@ impl Network {
     /// Returns the socket's end of its connection, and the address of the other end.
     pub fn end(&mut self, id: SocketId) -> Option<(&mut End, SocketAddrV4)> {
         let (index, side) = self.sockets.get(&id)?.end?;
-        let ends = &mut self.connections[index].connection.ends;
+        let ends = &mut self.connections[index].ends;
         let peer = ends[1 - side].address;
         Some((&mut ends[side], peer))
     }
@@ -198,7 +189,7 @@ impl Network {
             let dial = || Err(Errno::CONNREFUSED);
             let mut wire =
                 Wire { links: &mut self.links, now_ns, scratch: &mut self.scratch, dial: &dial };
-            self.connections[index].connection.reset(side, &mut wire);
+            self.connections[index].reset(side, &mut wire);
             self.schedule(index, Some(now_ns));
         }
     }
@@ -219,7 +210,7 @@ impl Network {
         address: SocketAddrV4,
         now_ns: i64,
     ) -> Result<()> {
-        let socket = self.sockets.get(&id).ok_or(Errno::NOTSOCK)?;
+        let socket = &self.sockets[&id];
         let machine = socket.machine;
         let ip = *address.ip();
         if socket.bound.is_some() || socket.end.is_some() {
@@ -232,9 +223,9 @@ impl Network {
         }
         let is_shared = socket.has(libc::SOL_SOCKET, libc::SO_REUSEPORT);
         let reuses_address = is_shared || socket.has(libc::SOL_SOCKET, libc::SO_REUSEADDR);
-        let holds_port = |entry: &Entry| {
-            let end = &entry.connection.ends[SERVER];
-            if entry.machines[SERVER] != machine || end.address.port() != address.port() {
+        let holds_port = |connection: &Connection| {
+            let end = &connection.ends[SERVER];
+            if connection.machines[SERVER] != machine || end.address.port() != address.port() {
                 return false;
             }
             let addresses_overlap = ip.is_unspecified() || *end.address.ip() == ip;
@@ -252,11 +243,10 @@ impl Network {
         } else {
             address
         };
-        let address = SocketAddrV4::new(
-            ip,
-            self.ports.bind(file, (socket.protocol, machine), named, is_shared)?.port(),
-        );
-        self.sockets.entry(id).and_modify(|socket| socket.bound = Some(address));
+        let port = self.ports.bind(file, (socket.protocol, machine), named, is_shared)?.port();
+        self.sockets
+            .entry(id)
+            .and_modify(|socket| socket.bound = Some(SocketAddrV4::new(ip, port)));
         Ok(())
     }
 
@@ -275,7 +265,7 @@ impl Network {
                 None
             }
             Some((index, side)) => {
-                let ends = &self.connections[index].connection.ends;
+                let ends = &self.connections[index].ends;
                 (ends[side].state == State::Established)
                     .then(|| (id, ends[side].address, Some(ends[1 - side].address)))
             }
@@ -287,16 +277,17 @@ impl Network {
     /// Ends the connections between a machine and others at its own end, so that it sends nothing
     /// more.
     pub fn forget_connections(&mut self, machine: Ipv4Addr) {
-        for Entry { connection, machines, .. } in &mut self.connections {
+        for Connection { ends, machines, .. } in &mut self.connections {
             for side in [CLIENT, SERVER] {
                 if machines[side] == machine && machines[1 - side] != machine {
-                    connection.ends[side].abort(Errno::CONNRESET);
+                    ends[side].abort(Errno::CONNRESET);
                 }
             }
         }
     }
 
-    /// Starts to connect. The socket's [`End`] shows the outcome.
+    /// Starts to connect to an address, which must not be unspecified. The socket's [`End`] shows
+    /// the outcome.
     pub fn connect(
         &mut self,
         id: SocketId,
@@ -304,16 +295,11 @@ impl Network {
         to: SocketAddrV4,
         now_ns: i64,
     ) -> Result<()> {
-        let socket = self.sockets.get(&id).ok_or(Errno::NOTSOCK)?;
+        let socket = &self.sockets[&id];
         let machine = socket.machine;
-        let bound = socket.bound;
-        let to = if to.ip().is_unspecified() {
-            SocketAddrV4::new(Ipv4Addr::LOCALHOST, to.port())
-        } else {
-            to
-        };
         let server = self.machine_at(*to.ip(), machine).ok_or(Errno::NETUNREACH)?;
-        let port = bound.map_or_else(|| self.ports.next_ephemeral(machine), |bound| bound.port());
+        let port =
+            socket.bound.map_or_else(|| self.ports.next_ephemeral(machine), |bound| bound.port());
         let from = SocketAddrV4::new(socket.source_for(*to.ip()), port);
         net::connect(file, &name(SWITCH)?)?;
         let ours = net::accept_with(&self.switch, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
@@ -324,9 +310,10 @@ impl Network {
         let index = self.connections.len();
         watch(&self.activity, &ours, index)?;
         let client = End::new(from, State::Connecting { filler_bytes }, Some(ours));
-        let mut connection = Connection { ends: [client, End::new(to, State::Broken, None)] };
+        let ends = [client, End::new(to, State::Broken, None)];
+        let mut connection = Connection { ends, machines: [machine, server], due_ns: None };
         connection.send(CLIENT, Segment::Syn, &mut self.links, now_ns);
-        self.connections.push(Entry { connection, machines: [machine, server], due_ns: None });
+        self.connections.push(connection);
         self.schedule(index, Some(now_ns));
         self.sockets.entry(id).and_modify(|socket| socket.end = Some((index, CLIENT)));
         Ok(())
@@ -342,11 +329,11 @@ impl Network {
         let caller = SocketAddrUnix::try_from(net::getpeername(file)?.ok_or(Errno::CONNABORTED)?)?;
         let caller = String::from_utf8_lossy(caller.abstract_name().unwrap_or_default());
         let index: Option<usize> = caller.strip_prefix(CALLER).and_then(|index| index.parse().ok());
-        let (index, Entry { connection, machines, .. }) = index
+        let (index, connection) = index
             .and_then(|index| Some((index, self.connections.get(index)?)))
             .ok_or(Errno::CONNABORTED)?;
-        let listener = self.sockets.get(&listener).ok_or(Errno::NOTSOCK)?;
-        let socket = Socket::new(machines[SERVER], Protocol::Tcp, listener.is_ipv6);
+        let listener = &self.sockets[&listener];
+        let socket = Socket::new(connection.machines[SERVER], Protocol::Tcp, listener.is_ipv6);
         self.sockets.insert(
             id,
             Socket { options: listener.options.clone(), end: Some((index, SERVER)), ..socket },
@@ -359,8 +346,8 @@ impl Network {
         let mut due = self.active_connections()?;
         due.extend(self.agenda.range(..=(now_ns, usize::MAX)).map(|&(_, index)| index));
         for index in due {
-            let Entry { connection, machines, .. } = &mut self.connections[index];
-            let machine = machines[SERVER];
+            let connection = &mut self.connections[index];
+            let machine = connection.machines[SERVER];
             let address = connection.ends[SERVER].address;
             let dial = || {
                 let ours = unix_socket(Protocol::Tcp)?;
@@ -387,10 +374,6 @@ impl Network {
         net::bind(file, &name).and_then(|()| net::connect(file, &name))
     }
 
-    pub fn rule(&self, name: &str) -> Option<&Rule> {
-        self.links.rules.get(name)
-    }
-
     /// Replaces the rule of this name, or removes it.
     pub fn set_rule(&mut self, name: String, rule: Option<Rule>, now_ns: i64) {
         match rule {
@@ -398,14 +381,14 @@ impl Network {
             None => self.links.rules.remove(&name),
         };
         for index in 0..self.connections.len() {
-            if self.connections[index].connection.release(&self.links, now_ns) {
+            if self.connections[index].release(&self.links, now_ns) {
                 self.schedule(index, Some(now_ns));
             }
         }
     }
 
     /// Returns the machine that `address` means on the machine `from`.
-    pub fn machine_at(&self, address: Ipv4Addr, from: Ipv4Addr) -> Option<Ipv4Addr> {
+    fn machine_at(&self, address: Ipv4Addr, from: Ipv4Addr) -> Option<Ipv4Addr> {
         if address.is_loopback() { Some(from) } else { self.machines.get(&address).copied() }
     }
 

@@ -100,16 +100,12 @@ impl Timeouts {
 
     pub fn next_action(&self, is_connecting: bool) -> Option<(i64, Action)> {
         if let Some(since_ns) = self.unanswered_since_ns {
-            let of_syn_ns = || {
-                (0..=self.syn_retries)
-                    .map(|n| (SYN_INTERVAL_NS << n.min(7)).min(MAX_INTERVAL_NS))
-                    .sum()
-            };
-            let limit_ns = match (self.user_ns, is_connecting) {
-                (Some(user_ns), true) => user_ns.min(of_syn_ns()),
-                (Some(user_ns), false) => user_ns,
-                (None, true) => of_syn_ns(),
-                (None, false) => GIVE_UP_NS,
+            let limit_ns = if is_connecting {
+                let intervals_ns = (0..=self.syn_retries)
+                    .map(|n| (SYN_INTERVAL_NS << n.min(7)).min(MAX_INTERVAL_NS));
+                self.user_ns.unwrap_or(i64::MAX).min(intervals_ns.sum())
+            } else {
+                self.user_ns.unwrap_or(GIVE_UP_NS)
             };
             return Some((since_ns + limit_ns, Action::GiveUp));
         }

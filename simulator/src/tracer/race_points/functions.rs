@@ -1,9 +1,6 @@
 //! Lists the functions of a process, from the symbols of its files or from the table that each Go
 //! program has.
 
-use std::fs::File;
-use std::ops::Range;
-use std::os::fd::AsRawFd as _;
 use std::path::Path;
 
 use object::{Object, ObjectSection, ObjectSymbol, ReadCache, ReadRef as _, SymbolKind};
@@ -11,9 +8,10 @@ use rustc_hash::FxHashMap;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::patches::BREAKPOINT;
+use crate::tracer::maps::Mapping;
 use crate::tracer::memory::{Address, Memory};
-use crate::tracer::sandbox::open_in_root;
-use crate::tracer::sys::{Readable, Tid};
+use crate::tracer::sandbox::open_file_in_root;
+use crate::tracer::sys::{FileId, Readable, Tid};
 
 /// Parts of the paths of libraries that get no breakpoints. Most are a runtime's, and those for
 /// cryptography may checksum their code.
@@ -91,24 +89,23 @@ fn has_code(tid: Tid, address: Address, expected: &[u8]) -> bool {
 
 /// The executables and libraries of a run, by device and inode. Each is read once.
 #[derive(Default)]
-pub struct Modules(FxHashMap<String, Option<Module>>);
+pub struct Modules(FxHashMap<FileId, Option<Module>>);
 
 impl Modules {
     pub fn code_of(&mut self, tid: Tid) -> Code {
         let mut code = Code::default();
         let executable = std::fs::read_link(format!("/proc/{tid}/exe")).unwrap_or_default();
         let maps = std::fs::read_to_string(format!("/proc/{tid}/maps")).unwrap_or_default();
-        for mapping in maps.lines().filter_map(Mapping::of_code) {
+        let mappings = maps.lines().filter_map(Mapping::parse);
+        for mapping in mappings.filter(|mapping| mapping.access == "r-xp") {
             let is_executable = executable == Path::new(mapping.path);
             if mapping.path.ends_with("/libjvm.so") || mapping.path.contains("/libnode.so") {
                 code.coverage = Coverage::Nothing;
             } else if is_executable
                 || !EXCLUDED_LIBRARIES.iter().any(|part| mapping.path.contains(part))
             {
-                let module = self
-                    .0
-                    .entry(mapping.file.clone())
-                    .or_insert_with(|| Module::read(tid, mapping.path));
+                let module =
+                    self.0.entry(mapping.file).or_insert_with(|| Module::read(tid, mapping.path));
                 let is_added =
                     module.as_ref().is_some_and(|module| module.add_to(&mut code, tid, &mapping));
                 if is_executable && !is_added {
@@ -117,33 +114,6 @@ impl Modules {
             }
         }
         code
-    }
-}
-
-struct Mapping<'a> {
-    addresses: Range<Address>,
-    offset: u64,
-    /// The device and the inode.
-    file: String,
-    path: &'a str,
-}
-
-impl Mapping<'_> {
-    /// Parses a line of proc_pid_maps(5), if it maps a file's code.
-    fn of_code(line: &str) -> Option<Mapping<'_>> {
-        let [range, "r-xp", offset, device, inode, path] =
-            line.splitn(6, ' ').collect::<Vec<_>>()[..]
-        else {
-            return None;
-        };
-        let number = |digits| u64::from_str_radix(digits, 16).ok();
-        let (start, end) = range.split_once('-')?;
-        Some(Mapping {
-            addresses: number(start)?..number(end)?,
-            offset: number(offset)?,
-            file: format!("{device} {inode}"),
-            path: path.trim_start(),
-        })
     }
 }
 
@@ -160,12 +130,8 @@ struct Module {
 
 impl Module {
     fn read(tid: Tid, path: &str) -> Option<Module> {
-        let handle = open_in_root(format!("/proc/{tid}/root").as_ref(), path.as_ref()).ok()?;
-        let path = format!("/proc/self/fd/{}", handle.as_raw_fd());
-        if !Path::new(&path).is_file() {
-            return None;
-        }
-        let cache = ReadCache::new(File::open(path).ok()?);
+        let root = format!("/proc/{tid}/root");
+        let cache = ReadCache::new(open_file_in_root(root.as_ref(), path.as_ref())?);
         let file = object::File::parse(&cache).ok()?;
         let text = file.section_by_name(".text")?;
         let (offset, bytes) = text.file_range()?;

@@ -24,6 +24,7 @@ use self::functions::{Code, Coverage};
 pub use self::instructions::{SIGNATURE_BYTES, signature};
 use self::patches::Patches;
 use self::sampled::SampledPoints;
+use super::maps::Mapping;
 use super::memory::Address;
 use super::random::CheapRng;
 use super::sys::Tid;
@@ -136,15 +137,8 @@ impl RacePoints {
     /// Returns whether an unknown `int3` may be a copy of one of ours, because it lies in anonymous
     /// memory or a memfd.
     pub fn may_be_copy(tid: Tid, address: Address) -> bool {
-        let has_address = |line: &str| {
-            let mut bounds = line.split(['-', ' ']).map(|digits| u64::from_str_radix(digits, 16));
-            let (Some(Ok(start)), Some(Ok(end))) = (bounds.next(), bounds.next()) else {
-                return false;
-            };
-            (start..end).contains(&address)
-        };
         let maps = std::fs::read_to_string(format!("/proc/{tid}/maps")).unwrap_or_default();
-        maps.lines()
-            .any(|line| has_address(line) && (!line.contains('/') || line.contains("/memfd:")))
+        Mapping::at(&maps, address)
+            .is_some_and(|Mapping { path, .. }| !path.contains('/') || path.contains("/memfd:"))
     }
 }

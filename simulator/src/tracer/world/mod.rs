@@ -21,7 +21,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
-pub use self::process::{FileId, Process, Stat, TICKS_PER_SECOND, Trust};
+pub use self::process::{Process, Stat, TICKS_PER_SECOND, Trust};
 pub use self::thread::{
     CallClass, FutexKey, OnStop, Pending, Queued, SinceCall, State, Thread, Wait, Watch,
 };
@@ -37,7 +37,7 @@ use super::processor::Processor;
 use super::race_points::BreakpointSource;
 use super::random::Streams;
 use super::sandbox::processors;
-use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
+use super::sys::{self, Breakpoints, ClockPage, Event, FileId, Registers, Tid, Until};
 use crate::control::MAX_PROGRAMS;
 use crate::device::Notice;
 use crate::error::Doing;
@@ -389,14 +389,7 @@ impl World {
             return;
         };
         *exact_sysmon_sleeps = 2;
-        for tid in self.threads_of(self.threads[&stuck].process) {
-            if matches!(
-                self.threads[&tid].state,
-                State::Blocked(Wait { is_sysmon_sleep: true, .. })
-            ) {
-                self.wake(tid);
-            }
-        }
+        self.wake_where(self.threads[&stuck].process, |wait| wait.is_sysmon_sleep);
     }
 
     /// Returns a thread's name for messages.
@@ -494,7 +487,9 @@ impl World {
         if is_stopped {
             threads.iter().for_each(|&tid| self.thread(tid).note_stop());
             self.unreported_stops.insert(process);
-            Stat::read(process).into_iter().for_each(|stat| self.wake_waiters(stat.parent));
+            if let Some(stat) = Stat::read(process) {
+                self.wake_where(stat.parent, |wait| wait.for_child);
+            }
         } else {
             self.unreported_stops.remove(&process);
             let is_ready =
@@ -529,10 +524,15 @@ impl World {
 
     /// Lets the parent of a child of vfork(2) go on.
     pub fn release_parent(&mut self, child: Tid) {
-        let waits = |thread: &Thread| matches!(thread.state, State::Vforked(tid) if tid == child);
-        if let Some((&parent, _)) = self.threads.iter().find(|(_, thread)| waits(thread)) {
+        if let Some(parent) = self.vfork_parent(child) {
             self.make_runnable(parent);
         }
+    }
+
+    /// Returns the thread that waits for `child` after vfork(2), and shares its memory.
+    pub fn vfork_parent(&self, child: Tid) -> Option<Tid> {
+        let waits = |thread: &Thread| matches!(thread.state, State::Vforked(tid) if tid == child);
+        self.threads.iter().find(|(_, thread)| waits(thread)).map(|(&parent, _)| parent)
     }
 
     /// Waits until the thread `tid`, which has been resumed or killed, stops or ends.
@@ -674,7 +674,7 @@ impl World {
             if sys::has_process_signal(live) == Ok(true) {
                 self.signalled(process, None);
             }
-            self.wake_waiters(process);
+            self.wake_where(process, |wait| wait.for_child);
         }
         Ok(())
     }
@@ -723,11 +723,11 @@ impl World {
         live.map(|(&tid, thread)| (thread.process, tid)).insert_all()
     }
 
-    /// Wakes the threads of `process` that wait for a child.
-    fn wake_waiters(&mut self, process: Tid) {
+    /// Wakes the blocked threads of `process` whose wait `is_over` accepts.
+    fn wake_where(&mut self, process: Tid, is_over: fn(&Wait) -> bool) {
         for tid in self.threads_of(process) {
-            if matches!(self.threads[&tid].state, State::Blocked(Wait { for_child: true, .. })) {
-                self.wake(tid);
+            if matches!(&self.threads[&tid].state, State::Blocked(wait) if is_over(wait)) {
+                self.make_runnable(tid);
             }
         }
     }

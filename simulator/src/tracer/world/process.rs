@@ -8,13 +8,10 @@ use rustc_hash::FxHashSet;
 
 use crate::tracer::layout::Layout;
 use crate::tracer::race_points::BreakpointSource;
-use crate::tracer::sys::Tid;
+use crate::tracer::sys::{FileId, Tid};
 
 /// The unit of times in `/proc`.
 pub const TICKS_PER_SECOND: u64 = 100;
-
-/// The real device and inode numbers of a file.
-pub type FileId = (u64, u64);
 
 /// How far a process is trusted. A child starts with its parent's trust, and nothing raises it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

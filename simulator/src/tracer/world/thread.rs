@@ -9,7 +9,7 @@ use rustix::event::PollFlags;
 use crate::trace;
 use crate::tracer::clock::Deadline;
 use crate::tracer::random::Streams;
-use crate::tracer::sys::{Breakpoints, Registers, Tid};
+use crate::tracer::sys::{Breakpoints, FileId, Registers, Tid};
 
 pub struct Thread {
     pub process: Tid,
@@ -185,7 +185,7 @@ pub enum Queued {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum FutexKey {
     Private { process: Tid, address: u64 },
-    Shared { device: (u64, u64), inode: u64, offset: u64 },
+    Shared { file: FileId, offset: u64 },
 }
 
 /// What wakes a blocked thread, besides a signal or a futex.

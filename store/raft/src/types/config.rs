@@ -26,7 +26,7 @@ pub struct Config {
     /// Maximum unacknowledged append messages per follower.
     pub max_inflight_batches: usize,
     /// Number of entries to retain in the log after a snapshot covers them, for slightly lagging
-    /// followers. Fewer are retained if their payloads exceed 64 MiB.
+    /// followers. Fewer are retained if their payloads exceed 16 MiB.
     pub kept_entries: u64,
     /// Maximum snapshot bytes per message.
     pub snapshot_chunk_bytes: u64,

@@ -106,6 +106,12 @@ pub enum RefusalReason {
     LeadershipLost,
 }
 
+impl From<ChangeRefusal> for RefusalReason {
+    fn from(refusal: ChangeRefusal) -> Self {
+        RefusalReason::ChangeRefused(refusal)
+    }
+}
+
 impl RefusalReason {
     /// Returns whether a *proposal* refused for this reason is guaranteed never to take effect.
     pub fn is_definite(self) -> bool {

@@ -18,6 +18,23 @@ pub enum Payload {
     Membership(Box<Membership>),
 }
 
+impl Payload {
+    /// Estimates the size of the content.
+    pub fn size_bytes(&self) -> usize {
+        match self {
+            Payload::Noop => 0,
+            Payload::Command(command) => command.len(),
+            // An estimate for each member's id and address.
+            Payload::Membership(membership) => 64 * membership.members().len(),
+        }
+    }
+
+    /// Returns the size of a command, and 0 for any other content.
+    pub fn command_bytes(&self) -> u64 {
+        if let Payload::Command(command) = self { command.len() as u64 } else { 0 }
+    }
+}
+
 /// An entry of the replicated log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Entry {

@@ -4,7 +4,6 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use thiserror::Error;
-use tokio::time::error::Elapsed;
 use tonic::{Response, Status};
 
 use super::transport::{AddressError, Connection, Remote, chain};
@@ -55,8 +54,7 @@ impl StatusClient {
         timeout: Duration,
     ) -> Result<NodeStatus, StatusError> {
         let mut connection = self.connection();
-        let reply = tokio::time::timeout(timeout, connection.status(digest_at_index)).await;
-        self.finish_request(reply)
+        self.complete(connection.status(digest_at_index), timeout).await
     }
 
     /// Makes the node take a snapshot, and waits until it is durable. With `shrinks_log`, the node
@@ -68,8 +66,7 @@ impl StatusClient {
         timeout: Duration,
     ) -> Result<SnapshotTaken, StatusError> {
         let mut connection = self.connection();
-        let reply = tokio::time::timeout(timeout, connection.take_snapshot(shrinks_log)).await;
-        self.finish_request(reply)
+        self.complete(connection.take_snapshot(shrinks_log), timeout).await
     }
 
     /// Executes a failpoint command and returns the state of all failpoints. Fails unless the node
@@ -80,8 +77,7 @@ impl StatusClient {
         timeout: Duration,
     ) -> Result<Vec<PointStatus>, StatusError> {
         let mut connection = self.connection();
-        let reply = tokio::time::timeout(timeout, connection.failpoints(command)).await;
-        self.finish_request(reply)
+        self.complete(connection.failpoints(command), timeout).await
     }
 
     /// Allocates `count` consecutive timestamps and returns the first. Fails unless the node leads
@@ -92,8 +88,7 @@ impl StatusClient {
         timeout: Duration,
     ) -> Result<Timestamp, StatusError> {
         let mut connection = self.connection();
-        let reply = tokio::time::timeout(timeout, connection.timestamps(count)).await;
-        self.finish_request(reply)?.map_err(|error| StatusError {
+        self.complete(connection.timestamps(count), timeout).await?.map_err(|error| StatusError {
             address: self.address.clone(),
             detail: error.to_string(),
         })
@@ -103,11 +98,13 @@ impl StatusClient {
         self.connection.get_or_insert_with(|| self.remote.connect_lazily()).clone()
     }
 
-    fn finish_request<T>(
+    /// Waits for the reply to `call`, and drops the connection if none comes.
+    async fn complete<T>(
         &mut self,
-        reply: Result<Result<Response<T>, Status>, Elapsed>,
+        call: impl Future<Output = Result<Response<T>, Status>>,
+        timeout: Duration,
     ) -> Result<T, StatusError> {
-        let detail = match reply {
+        let detail = match tokio::time::timeout(timeout, call).await {
             Ok(Ok(reply)) => return Ok(reply.into_inner()),
             // The status itself would show its cause as a dump of structs.
             Ok(Err(status)) => chain(std::error::Error::source(&status).unwrap_or(&status)),

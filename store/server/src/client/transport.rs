@@ -5,7 +5,6 @@
 //! was using, and never reuses its sequence number.
 
 use std::error::Error;
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -20,6 +19,7 @@ use crate::api::TimedRequest;
 use crate::api::limits::{MAX_MESSAGE_BYTES, check};
 use crate::api::node_client::NodeClient;
 use crate::machine::{Found, Operation, Query, Reading, SessionId, Written};
+use crate::random;
 use crate::security::{Security, Token, hint};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
@@ -114,11 +114,9 @@ impl Remote {
     }
 }
 
-/// Returns a random session id, derived from the operating system's randomness through
-/// `RandomState`.
+/// Returns a random session id.
 pub(crate) fn random_session() -> u128 {
-    let half = || u128::from(RandomState::new().build_hasher().finish());
-    half() << 64 | half()
+    u128::from(random()) << 64 | u128::from(random())
 }
 
 impl StoreClient {

@@ -4,6 +4,7 @@
 //! everything that a node sends without filtering, so that a checker can see if a node repeats or
 //! skips a change.
 
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use thiserror::Error;
@@ -46,7 +47,7 @@ pub struct Watch {
     /// then starts at the next revision that it applies.
     next: Option<Revision>,
     stream: Option<Streaming<WatchReply>>,
-    waiting: std::collections::VecDeque<RevisionChanges>,
+    waiting: VecDeque<RevisionChanges>,
     through: Option<Revision>,
     backoff: Duration,
 }
@@ -60,33 +61,17 @@ impl Watch {
         range: RangeQuery,
         from: Option<Revision>,
     ) -> Result<Watch, AddressError> {
-        Watch::with_security(nodes, preferred, range, from, &Security::default())
-    }
-
-    /// Like [`Watch::new`], with credentials.
-    pub fn with_security(
-        nodes: &[String],
-        preferred: usize,
-        range: RangeQuery,
-        from: Option<Revision>,
-        security: &Security,
-    ) -> Result<Watch, AddressError> {
-        let remotes = Remote::all(nodes, security)?;
+        let remotes = Remote::all(nodes, &Security::default())?;
         Ok(Watch {
             node: preferred % remotes.len(),
             remotes,
             range,
             next: from,
             stream: None,
-            waiting: std::collections::VecDeque::new(),
+            waiting: VecDeque::new(),
             through: None,
             backoff: BACKOFF[0],
         })
-    }
-
-    /// Returns whether the watch has an open stream.
-    pub fn is_connected(&self) -> bool {
-        self.stream.is_some()
     }
 
     /// Drops the connection. The next call resumes on the next node.

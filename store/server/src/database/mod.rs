@@ -26,14 +26,16 @@ mod writer;
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use bytes::Bytes;
 use labrys_raft::{Defects, Snapshot};
 use redb::{AccessGuard, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::disk::{Disk, StorageError};
+pub(crate) use pages::manifest_name;
 use pages::{Backend, Pages};
 pub(crate) use rows::Rows;
 pub(crate) use table::{Key, Table, id, number_key};
@@ -51,10 +53,6 @@ const SNAPSHOT: TableDefinition<(), Raw> = TableDefinition::new("snapshot");
 
 pub(crate) type SharedDisk = Arc<Mutex<Box<dyn Disk>>>;
 
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Runs `body`, and returns the error of a read that fails in it. A state machine that it was
 /// changing must not be used again.
 pub fn catch_failure<T>(body: impl FnOnce() -> T) -> Result<T, StorageError> {
@@ -67,7 +65,7 @@ pub(crate) fn inconsistent(detail: impl fmt::Display) -> ! {
     resume_unwind(Box::new(StorageError::damaged("a row of the state", detail)))
 }
 
-fn encode(value: &impl Serialize) -> Vec<u8> {
+pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     let size = postcard::experimental::serialized_size(value).unwrap_or(0);
     postcard::to_extend(value, Vec::with_capacity(size))
         .expect("all our sequences have a known length")
@@ -77,6 +75,11 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> T {
     postcard::from_bytes(bytes).unwrap_or_else(|error| inconsistent(error))
 }
 
+/// Returns the smallest key above `key`.
+pub(crate) fn successor(key: &[u8]) -> Bytes {
+    [key, &[0]].concat().into()
+}
+
 /// One B+tree. A node has a second one while it receives a snapshot.
 pub(crate) struct Database {
     tree: redb::Database,
@@ -84,7 +87,7 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    /// Creates a database. It has no [manifest](Database::manifest_name) until its first checkpoint
+    /// Creates a database. It has no [manifest](manifest_name) until its first checkpoint
     /// is durable.
     pub(crate) fn create(
         disk: &SharedDisk,
@@ -112,10 +115,6 @@ impl Database {
             Ok(tree) => Ok(Arc::new(Database { tree, pages })),
             Err(error) => Err(pages.fail(StorageError::damaged(&pages.name, error))),
         }
-    }
-
-    pub(crate) fn manifest_name(name: &str) -> String {
-        pages::manifest_name(name)
     }
 
     /// Returns the last checkpoint.

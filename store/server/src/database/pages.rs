@@ -16,8 +16,9 @@ use labrys_raft::{Defect, Defects};
 use redb::{BackendError, StorageBackend};
 use serde::{Deserialize, Serialize};
 
-use super::{SharedDisk, lock};
-use crate::disk::{PageFile, StorageError};
+use super::SharedDisk;
+use crate::disk::{PageFile, StorageError, cannot, cannot_sync};
+use crate::lock;
 
 /// redb's page size. The first page is its header.
 const PAGE_BYTES: usize = 4096;
@@ -66,7 +67,7 @@ pub(super) struct Pages {
     failure: OnceLock<Arc<StorageError>>,
 }
 
-pub(super) fn manifest_name(name: &str) -> String {
+pub(crate) fn manifest_name(name: &str) -> String {
     format!("{name}.manifest")
 }
 
@@ -76,7 +77,7 @@ impl Pages {
         name: &str,
         defects: Defects,
     ) -> Result<Pages, StorageError> {
-        lock(disk).create(name).map_err(|source| StorageError::of("create", name, source))?;
+        lock(disk).create(name).map_err(cannot("create", name))?;
         let manifest = Manifest { version: VERSION, header: Vec::new(), checksums: Vec::new() };
         let pages = Pages::new(disk, name, manifest, defects)?;
         pages.sync_directory()?;
@@ -89,8 +90,7 @@ impl Pages {
         defects: Defects,
     ) -> Result<Pages, StorageError> {
         let file = manifest_name(name);
-        let bytes =
-            lock(disk).read(&file).map_err(|source| StorageError::of("read", &file, source))?;
+        let bytes = lock(disk).read(&file).map_err(cannot("read", &file))?;
         let Some((body, _)) =
             bytes.split_last_chunk().filter(|(body, sum)| checksum(body) == **sum)
         else {
@@ -162,34 +162,30 @@ impl Pages {
             self.write_file(&name, &bytes)?;
         } else {
             self.write_file(TEMPORARY, &bytes)?;
-            lock(&self.disk)
-                .rename(TEMPORARY, &name)
-                .map_err(|source| StorageError::of("rename", TEMPORARY, source))?;
+            lock(&self.disk).rename(TEMPORARY, &name).map_err(cannot("rename", TEMPORARY))?;
         }
         self.sync_directory()
     }
 
     fn write_file(&self, name: &str, bytes: &[u8]) -> Result<(), StorageError> {
         let mut disk = lock(&self.disk);
-        let failed = |source| StorageError::of("write", name, source);
+        let failed = cannot("write", name);
         disk.remove(name).map_err(failed)?;
         disk.create(name).map_err(failed)?;
         disk.append(name, bytes).map_err(failed)?;
-        disk.sync(name).map_err(|source| StorageError::of_sync(name, source))
+        disk.sync(name).map_err(cannot_sync(name))
     }
 
     fn sync_directory(&self) -> Result<(), StorageError> {
         if self.defects.has(Defect::NoDirFsync) {
             return Ok(());
         }
-        lock(&self.disk)
-            .sync_directory()
-            .map_err(|source| StorageError::of_sync("the data directory", source))
+        lock(&self.disk).sync_directory().map_err(cannot_sync("the data directory"))
     }
 
     fn sync_pages(&self, writing: &mut Writing) -> Result<(), StorageError> {
         writing.unsynced_bytes = 0;
-        self.file.sync().map_err(|source| StorageError::of_sync(&self.name, source))
+        self.file.sync().map_err(cannot_sync(&self.name))
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), StorageError> {
@@ -224,9 +220,7 @@ impl Pages {
             return Ok(());
         }
         self.commit_if_owed(&mut writing)?;
-        self.file
-            .write_at(offset, data)
-            .map_err(|source| StorageError::of("write to", &self.name, source))?;
+        self.file.write_at(offset, data).map_err(cannot("write to", &self.name))?;
         for (number, page) in page_numbers(offset, data.len()).zip(data.chunks(PAGE_BYTES)) {
             lock(&self.manifest).checksums[number] = checksum(page);
         }
@@ -266,7 +260,7 @@ fn read_error(name: &str, source: io::Error) -> StorageError {
     match source.kind() {
         io::ErrorKind::NotFound => StorageError::damaged(name, "it is missing"),
         io::ErrorKind::UnexpectedEof => StorageError::damaged(name, "it is truncated"),
-        _ => StorageError::of("read", name, source),
+        _ => cannot("read", name)(source),
     }
 }
 

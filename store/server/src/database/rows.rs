@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
-use super::Checkpoint;
+use super::{Checkpoint, successor};
 
 /// What a row takes in memory besides its bytes: a node of the tree, two handles, and their
 /// allocations.
@@ -33,6 +33,10 @@ pub(super) fn end_of_table(key: &[u8]) -> Bytes {
 
 fn memory_bytes(key: &[u8], value: &[u8]) -> usize {
     key.len() + value.len() + ROW_OVERHEAD_BYTES
+}
+
+fn copied(key: &[u8], value: &[u8]) -> (Bytes, Bytes) {
+    (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value))
 }
 
 /// Returns the last entry whose key is at most `key`.
@@ -71,7 +75,7 @@ impl Rows {
         // Looking for a large value would read it. Only a backup scans them, so their runs need not
         // touch.
         if key[0] == super::id::VALUES {
-            let end = Bytes::from([&key[..], &[0]].concat());
+            let end = successor(&key);
             self.unsaved_bytes += memory_bytes(&key, &end);
             self.removed.insert_mut(key, end);
             return;
@@ -133,12 +137,7 @@ impl Rows {
                 let (key, value) = rows.as_mut()?.next()?;
                 match self.removed_around(key.value()) {
                     Some((_, next)) => rows = rows_from(next),
-                    None => {
-                        return Some((
-                            Bytes::copy_from_slice(key.value()),
-                            Bytes::copy_from_slice(value.value()),
-                        ));
-                    }
+                    None => return Some(copied(key.value(), value.value())),
                 }
             }
         })
@@ -157,12 +156,7 @@ impl Rows {
         {
             match self.removed_around(key.value()) {
                 Some((first, _)) => end = first.to_vec(),
-                None => {
-                    return Some((
-                        Bytes::copy_from_slice(key.value()),
-                        Bytes::copy_from_slice(value.value()),
-                    ));
-                }
+                None => return Some(copied(key.value(), value.value())),
             }
         }
         inserted

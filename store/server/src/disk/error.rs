@@ -63,9 +63,12 @@ fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-impl StorageError {
-    /// Wraps the I/O error of `action` on `file`.
-    pub fn of(action: &'static str, file: &str, source: io::Error) -> StorageError {
+/// Returns a function that wraps the I/O error of `action` on `file`.
+pub(crate) fn cannot(
+    action: &'static str,
+    file: &str,
+) -> impl Fn(io::Error) -> StorageError + Copy {
+    move |source| {
         let file = file.to_owned();
         if is_full(&source) {
             StorageError::Full { action, file, source }
@@ -73,17 +76,21 @@ impl StorageError {
             StorageError::Failed { action, file, source }
         }
     }
+}
 
+/// Like [`cannot`], for a sync. Some file systems report a full disk only at this point.
+pub(crate) fn cannot_sync(file: &str) -> impl Fn(io::Error) -> StorageError {
+    move |source| {
+        if is_full(&source) {
+            return cannot("sync", file)(source);
+        }
+        StorageError::Sync { file: file.to_owned(), source }
+    }
+}
+
+impl StorageError {
     /// Returns the error for corrupt state in `file`.
     pub fn damaged(file: &str, detail: impl ToString) -> StorageError {
         StorageError::Damaged { file: file.to_owned(), detail: detail.to_string() }
-    }
-
-    /// Wraps a sync error. Some file systems report a full disk only at this point.
-    pub fn of_sync(file: &str, source: io::Error) -> StorageError {
-        if is_full(&source) {
-            return StorageError::of("sync", file, source);
-        }
-        StorageError::Sync { file: file.to_owned(), source }
     }
 }

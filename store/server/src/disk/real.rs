@@ -166,7 +166,7 @@ impl Disk for RealDisk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::StorageError;
+    use crate::disk::cannot;
     use crate::exit::Exit;
     use crate::server::failpoints::{FailpointCommand, Reached};
 
@@ -214,7 +214,7 @@ mod tests {
         assert_eq!(reached(disk.sync("wal-1.log").unwrap_err()), Point::BeforeWalSync);
         assert_eq!(reached(disk.rename("other", "new").unwrap_err()), Point::BeforeSnapshotRename);
         let removal = disk.remove("wal-1.log").unwrap_err();
-        let exit = Exit::from(&StorageError::of("remove", "wal-1.log", removal));
+        let exit = Exit::from(&cannot("remove", "wal-1.log")(removal));
         assert_eq!(exit, Exit::Failpoint);
         disk.remove("other").unwrap();
         assert_eq!(disk.list().unwrap(), ["wal-1.log"]);

@@ -1,6 +1,6 @@
 //! A gateway's connections to the shards and the oracle.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
@@ -10,6 +10,7 @@ use crate::client::logic::Request;
 use crate::client::{
     AddressError, AttemptError, ClientOptions, StatusClient, StoreClient, Success, Written,
 };
+use crate::lock;
 use crate::machine::{self, Done, Found, Operation, Reading};
 use crate::percolator::coordinator::Cluster;
 use crate::percolator::oracle::MAX_BATCH;
@@ -49,10 +50,6 @@ impl Backend {
             Duration::from_millis(options.attempt_timeout_ms),
         ));
         Ok(Backend { options, idle, waiters })
-    }
-
-    fn idle(&self, shard: usize) -> MutexGuard<'_, Vec<StoreClient>> {
-        self.idle[shard].lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -112,11 +109,11 @@ impl Call {
     async fn perform(&self, shard: usize, request: Request) -> Result<Reply, Error> {
         let unavailable =
             |detail: String| Error::Unavailable(format!("shard {}: {detail}", shard + 1));
-        let idle = self.backend.idle(shard).pop();
+        let idle = lock(&self.backend.idle[shard]).pop();
         let session = idle.map_or_else(|| session(&self.backend.options, shard), Ok);
         let mut session = session.map_err(|error| unavailable(error.to_string()))?;
         let result = session.perform(request, self.time_left()).await;
-        let mut idle = self.backend.idle(shard);
+        let mut idle = lock(&self.backend.idle[shard]);
         if idle.len() < MAX_IDLE_SESSIONS {
             idle.push(session);
         }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::api::limits::bounded_list;
-use crate::database::number_key;
+use crate::database::{encode, number_key};
 use crate::percolator::shard;
 
 labrys_raft::number! {
@@ -260,8 +260,8 @@ pub enum ReadItem {
 
 impl Stamped {
     /// Encodes the command for the log.
-    pub fn encode(&self) -> postcard::Result<Bytes> {
-        postcard::to_stdvec(self).map(Bytes::from)
+    pub fn encode(&self) -> Bytes {
+        encode(self).into()
     }
 
     /// Decodes a command from the log.

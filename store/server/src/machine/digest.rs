@@ -4,11 +4,11 @@
 use std::collections::VecDeque;
 
 use labrys_raft::{Entry, LogIndex, Payload};
-use serde::Serialize;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::state::State;
 use super::{Outcome, Revision};
+use crate::database::encode;
 
 /// The latest digests.
 #[derive(Clone, Debug)]
@@ -39,25 +39,20 @@ impl Digests {
         hasher.update(&entry.term.0.to_le_bytes());
         match &entry.payload {
             Payload::Noop => {}
-            Payload::Command(command) => {
-                hasher.update(&(command.len() as u64).to_le_bytes());
-                hasher.update(command);
-            }
+            Payload::Command(command) => add_bytes(&mut hasher, command),
             Payload::Membership(membership) => {
-                let text = membership.to_string();
-                hasher.update(&(text.len() as u64).to_le_bytes());
-                hasher.update(text.as_bytes());
+                add_bytes(&mut hasher, membership.to_string().as_bytes())
             }
         }
-        add_encoded(&mut hasher, &outcome);
+        add_bytes(&mut hasher, &encode(&outcome));
         for (revision, keys) in state.keys.changed_from(before.next()) {
             hasher.update(&revision.0.to_le_bytes());
             for change in state.keys.changes_of(revision, keys.iter()).changes {
-                add_encoded(&mut hasher, &(change.key, change.record));
+                add_bytes(&mut hasher, &encode(&(change.key, change.record)));
             }
         }
         let counts = [state.sessions.len(), state.leases.len(), state.leases.attached_bytes];
-        add_encoded(&mut hasher, &(state.time_ms, state.keys.compacted(), counts));
+        add_bytes(&mut hasher, &encode(&(state.time_ms, state.keys.compacted(), counts)));
         if self.kept.len() == self.limit {
             self.kept.pop_front();
             self.first = self.first.next();
@@ -76,11 +71,7 @@ impl Digests {
     }
 }
 
-/// Hashes the encoding of `value`. Encoding cannot fail here, and if it did, it would fail on all
-/// nodes alike.
-fn add_encoded(hasher: &mut Xxh3, value: &impl Serialize) {
-    if let Ok(bytes) = postcard::to_stdvec(value) {
-        hasher.update(&(bytes.len() as u64).to_le_bytes());
-        hasher.update(&bytes);
-    }
+fn add_bytes(hasher: &mut Xxh3, bytes: &[u8]) {
+    hasher.update(&(bytes.len() as u64).to_le_bytes());
+    hasher.update(bytes);
 }

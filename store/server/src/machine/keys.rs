@@ -31,7 +31,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{LeaseId, RECORD_BYTES, RangeQuery, RangeResult, Record, Revision, RevisionProblem};
-use crate::database::{Rows, Table, id, inconsistent};
+use crate::database::{Rows, Table, id, inconsistent, successor};
 
 /// Maximum items in a range result.
 const MAX_RANGE_ITEMS: usize = 10_000;
@@ -179,14 +179,11 @@ impl Keys {
         &self,
         requested: Option<Revision>,
     ) -> Result<Revision, RevisionProblem> {
+        let Summary { revision: current, compacted: first, .. } = self.at;
         match requested {
-            None => Ok(self.at.revision),
-            Some(revision) if revision > self.at.revision => {
-                Err(RevisionProblem::Future { current: self.at.revision })
-            }
-            Some(revision) if revision < self.at.compacted => {
-                Err(RevisionProblem::Compacted { first: self.at.compacted })
-            }
+            None => Ok(current),
+            Some(revision) if revision > current => Err(RevisionProblem::Future { current }),
+            Some(revision) if revision < first => Err(RevisionProblem::Compacted { first }),
             Some(revision) => Ok(revision),
         }
     }
@@ -248,7 +245,7 @@ impl Keys {
         {
             let latest = current.next_if(|(other, _)| *other == key).map(|(_, version)| version);
             let version = if past.as_ref() == Some(&key) {
-                past = past_from([&key[..], &[0]].concat().into());
+                past = past_from(successor(&key));
                 self.version_at(&key, latest, revision)
             } else {
                 latest.filter(|version| version.record.modified <= revision)
@@ -334,8 +331,12 @@ impl Keys {
         revision: Revision,
         keys: impl IntoIterator<Item = &'a Bytes>,
     ) -> RevisionChanges {
-        let changes = keys.into_iter().map(|key| self.change(key, revision)).collect();
-        RevisionChanges { revision, changes }
+        let change = |key: &Bytes| Change {
+            key: key.clone(),
+            record: self.get_at(key, revision),
+            previous: None,
+        };
+        RevisionChanges { revision, changes: keys.into_iter().map(change).collect() }
     }
 
     /// Iterates over the changed keys of the revisions starting at `from`.
@@ -351,10 +352,6 @@ impl Keys {
         self.changes
             .get(&revision)
             .unwrap_or_else(|| inconsistent(format!("revision {revision} is missing")))
-    }
-
-    fn change(&self, key: &Bytes, revision: Revision) -> Change {
-        Change { key: key.clone(), record: self.get_at(key, revision), previous: None }
     }
 
     /// Advances the compaction mark to `revision`, which must not be in the future. Never moves it

@@ -145,6 +145,7 @@ impl Machine {
     }
 
     /// Returns the latest value of `key`.
+    #[cfg(test)]
     pub fn get(&self, key: &[u8]) -> Option<Bytes> {
         self.state.keys.get(&Bytes::copy_from_slice(key)).map(|record| record.value.clone())
     }

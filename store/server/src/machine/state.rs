@@ -128,6 +128,7 @@ impl State {
     }
 
     fn execute(&mut self, operation: Operation, config: &LocalConfig) -> Done {
+        let now_ms = self.clock_ms(config, Defect::TtlWallClock);
         match operation {
             Operation::Step(step) => match self.execute_steps(vec![step], config) {
                 Ok(mut results) => Done::Step(results.remove(0)),
@@ -140,9 +141,9 @@ impl State {
                 Ok(first) if first == self.keys.compacted() => {
                     Done::Revision(RevisionProblem::Compacted { first })
                 }
-                Ok(_) => {
-                    self.keys.compact(revision);
-                    Done::Compacted { first: self.keys.compacted() }
+                Ok(first) => {
+                    self.keys.compact(first);
+                    Done::Compacted { first }
                 }
             },
             Operation::GrantLeaseAs { lease, .. } if self.leases.get(lease).is_some() => {
@@ -154,21 +155,16 @@ impl State {
                 Done::TooManyLeases
             }
             Operation::GrantLease { ttl_ms } => {
-                let now_ms = self.clock_ms(config, Defect::TtlWallClock);
                 Done::LeaseGranted { lease: self.leases.grant(ttl_ms, now_ms) }
             }
             Operation::GrantLeaseAs { lease, ttl_ms } => {
-                let now_ms = self.clock_ms(config, Defect::TtlWallClock);
                 self.leases.grant_as(lease, ttl_ms, now_ms);
                 Done::LeaseGranted { lease }
             }
-            Operation::RenewLease { lease } => {
-                let now_ms = self.clock_ms(config, Defect::TtlWallClock);
-                match self.leases.renew(lease, now_ms) {
-                    Some(ttl_ms) => Done::LeaseRenewed { ttl_ms },
-                    None => Done::LeaseUnknown,
-                }
-            }
+            Operation::RenewLease { lease } => match self.leases.renew(lease, now_ms) {
+                Some(ttl_ms) => Done::LeaseRenewed { ttl_ms },
+                None => Done::LeaseUnknown,
+            },
             Operation::RevokeLease { lease } => {
                 if self.end_lease(lease, config) {
                     Done::LeaseRevoked

@@ -20,13 +20,15 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::database::{number_key, successor};
+
 labrys_raft::number! {
     /// A timestamp from the oracle. Timestamps are unique, and advance by about one per
     /// microsecond.
     Timestamp
 }
 
-crate::database::number_key!(u64: Timestamp);
+number_key!(u64: Timestamp);
 
 impl Timestamp {
     /// The amount by which timestamps advance in a millisecond.
@@ -67,11 +69,6 @@ impl KeyRange {
     pub fn contains(&self, key: &Bytes) -> bool {
         self.start <= *key && self.end.as_ref().is_none_or(|end| key < end)
     }
-}
-
-/// Returns the smallest key above `key`.
-fn successor(key: &Bytes) -> Bytes {
-    Bytes::from([&key[..], &[0]].concat())
 }
 
 /// The result of a range read: the first rows of the range, or all of them if they fit.

@@ -18,9 +18,9 @@ use bytes::Bytes;
 use labrys_raft::{Defect, Defects};
 use serde::{Deserialize, Serialize};
 
-use super::{KeyRange, Page, Timestamp, Write, successor};
+use super::{KeyRange, Page, Timestamp, Write};
 use crate::api::limits::bounded_list;
-use crate::database::{Rows, Table, id};
+use crate::database::{Rows, Table, id, successor};
 
 /// A change of a shard.
 #[allow(missing_docs, reason = "the variants document their fields")]
@@ -305,8 +305,9 @@ impl Shard {
         let key_from = |from: Bytes| {
             self.versions.range(&(from, Timestamp(0)), None).next().map(|((key, _), _)| key)
         };
-        let keys =
-            std::iter::successors(key_from(range.start.clone()), |key| key_from(successor(key)));
+        let keys = std::iter::successors(key_from(range.start.clone()), |key: &Bytes| {
+            key_from(successor(key))
+        });
         let mut rows = Vec::new();
         let mut bytes = 0;
         for key in keys.take_while(|key| range.contains(key)) {

@@ -139,14 +139,11 @@ impl Token {
         };
         let secret = text.trim();
         let is_word = !secret.is_empty() && secret.bytes().all(|byte| byte.is_ascii_graphic());
-        let value = if is_word {
-            format!("Bearer {secret}").parse::<MetadataValue<Ascii>>().ok()
-        } else {
-            None
+        let value = format!("Bearer {secret}").parse::<MetadataValue<Ascii>>();
+        let Some(mut value) = value.ok().filter(|_| is_word) else {
+            let problem = "a token must be one word of visible ASCII characters".to_owned();
+            return Err(SecurityError { flag, file: file.to_owned(), problem });
         };
-        let problem = "a token must be one word of visible ASCII characters".to_owned();
-        let mut value =
-            value.ok_or_else(|| SecurityError { flag, file: file.to_owned(), problem })?;
         // Keeps the token out of debug output and HPACK tables.
         value.set_sensitive(true);
         Ok(Token(Some((header, value))))

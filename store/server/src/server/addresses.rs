@@ -4,9 +4,11 @@
 //! node is kept.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use labrys_raft::{Membership, NodeId};
+
+use crate::lock;
 
 /// Maximum number of nodes that are known only because they announced their own address. Each costs
 /// an outbound connection.
@@ -31,22 +33,18 @@ impl Addresses {
         Addresses { book: Arc::new(Mutex::new(Book { known, unconfirmed: VecDeque::new() })) }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn of(&self, node: NodeId) -> Option<String> {
-        self.lock().known.get(&node).cloned()
+        lock(&self.book).known.get(&node).cloned()
     }
 
     pub fn all(&self) -> BTreeMap<NodeId, String> {
-        self.lock().known.clone()
+        lock(&self.book).known.clone()
     }
 
     /// Records the address that `node` claims, unless an address for it is already known. If too
     /// many nodes are known only from their own claims, forgets the oldest of them.
     pub fn learn_introduced(&self, node: NodeId, address: &str) {
-        let mut book = self.lock();
+        let mut book = lock(&self.book);
         if address.is_empty() || book.known.contains_key(&node) {
             return;
         }
@@ -60,7 +58,7 @@ impl Addresses {
     }
 
     pub fn learn_members(&self, membership: &Membership) {
-        let mut book = self.lock();
+        let mut book = lock(&self.book);
         for (node, address) in
             membership.addresses.iter().filter(|(_, address)| !address.is_empty())
         {

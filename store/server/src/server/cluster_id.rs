@@ -4,13 +4,14 @@
 //! It is no secret, so only [credentials](crate::security) stop an attacker.
 
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use super::data_dir::Identity;
 use crate::disk::RealDisk;
+use crate::lock;
 
 /// Nodes send it with all their calls.
 const HEADER: &str = "labrys-cluster";
@@ -29,13 +30,9 @@ impl ClusterId {
         ClusterId { identity: Mutex::new(identity), directory }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Identity> {
-        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns `None` for a joining node that no cluster has called yet.
     pub fn get(&self) -> Option<u64> {
-        self.lock().cluster
+        lock(&self.identity).cluster
     }
 
     pub fn insert_into(&self, metadata: &mut MetadataMap) {
@@ -57,7 +54,7 @@ impl ClusterId {
 
     /// Like [`ClusterId::admit`], but a joining node first takes the caller's id, durably.
     pub fn admit_peer(&self, metadata: &MetadataMap) -> Result<(), Status> {
-        let mut identity = self.lock();
+        let mut identity = lock(&self.identity);
         if let (None, Some(theirs)) = (identity.cluster, of_caller(metadata)) {
             let mut joined = identity.clone();
             joined.cluster = Some(theirs);

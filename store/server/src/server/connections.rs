@@ -13,7 +13,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ use tonic::transport::server::Connected;
 use tonic::{Extensions, Request, Status};
 use tracing::debug;
 
+use crate::lock;
 use crate::security::Security;
 
 /// Upper bound on the connection limit. It keeps memory use bounded when the file descriptor limit
@@ -69,7 +70,7 @@ impl Usage {
     }
 
     pub fn close(&self) {
-        self.keep_open.lock().unwrap_or_else(PoisonError::into_inner).take();
+        lock(&self.keep_open).take();
     }
 
     /// Marks the connection as just used, and promotes it to at least `class`.
@@ -101,10 +102,6 @@ impl Connections {
         Arc::new(Connections { open: Mutex::default(), permits, clock: Arc::default() })
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Usage>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Registers `stream`. At the limit, first evicts another connection and waits until its socket
     /// is closed.
     async fn admit(self: &Arc<Self>, stream: TcpStream) -> Connection {
@@ -124,12 +121,12 @@ impl Connections {
         let (keep_open, evicted) = oneshot::channel();
         let keep_open = Mutex::new(Some(keep_open));
         let usage = Arc::new(Usage { class, last_used: AtomicU64::new(id), clock, keep_open });
-        self.lock().insert(id, Arc::clone(&usage));
+        lock(&self.open).insert(id, Arc::clone(&usage));
         Connection { stream, id, usage, evicted, connections: Arc::clone(self), _permit: permit }
     }
 
     fn evict(&self) {
-        let mut open = self.lock();
+        let mut open = lock(&self.open);
         // Indexed by class: its size, and the last use and id of its least recently used
         // connection.
         let mut classes = [(0_usize, (u64::MAX, u64::MAX)); 3];
@@ -220,7 +217,7 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.connections.lock().remove(&self.id);
+        lock(&self.connections.open).remove(&self.id);
     }
 }
 
@@ -299,13 +296,16 @@ mod tests {
             let mut flooding = Vec::new();
             for _ in 0..20 {
                 if matches!(flood, Class::Client) {
-                    listener.connections.lock()[&client.0].record(Class::Client);
+                    lock(&listener.connections.open)[&client.0].record(Class::Client);
                 }
                 flooding.push(open(&listener, flood).await);
             }
             let newest = flooding[14..].iter().map(|(id, _)| *id);
             let expected: Vec<u64> = [peer.0, client.0].into_iter().chain(newest).collect();
-            assert_eq!(listener.connections.lock().keys().copied().collect::<Vec<_>>(), expected);
+            assert_eq!(
+                lock(&listener.connections.open).keys().copied().collect::<Vec<_>>(),
+                expected
+            );
             assert!(flooding[0].1.read_u8().await.is_err(), "an evicted connection is closed");
         }
     }

@@ -60,6 +60,11 @@ pub enum DataDirError {
     Io { action: &'static str, directory: PathBuf, source: io::Error },
 }
 
+/// Returns a function that wraps the I/O error of `action` in `directory`.
+pub fn cannot(action: &'static str, directory: &Path) -> impl Fn(io::Error) -> DataDirError + Copy {
+    move |source| DataDirError::Io { action, directory: directory.to_owned(), source }
+}
+
 /// The contents of `identity.json`.
 ///
 /// The initial members are recorded because they define the quorum until the log holds a
@@ -93,11 +98,8 @@ impl Identity {
 
     /// Reads the identity file and checks that it belongs to `node`.
     fn read(disk: &dyn Disk, directory: &Path, node: NodeId) -> Result<Identity, DataDirError> {
-        let bytes = disk.read(IDENTITY_FILE).map_err(|source| DataDirError::Io {
-            action: "read the identity file",
-            directory: directory.to_owned(),
-            source,
-        })?;
+        let bytes =
+            disk.read(IDENTITY_FILE).map_err(cannot("read the identity file", directory))?;
         let file = directory.join(IDENTITY_FILE);
         let bad = |error: serde_json::Error| DataDirError::BadIdentity {
             file: file.clone(),
@@ -125,11 +127,7 @@ impl Identity {
             return Ok(());
         }
         let written = RealDisk::open(directory).and_then(|mut disk| self.write(&mut disk));
-        written.map_err(|source| DataDirError::Io {
-            action: "write the identity file",
-            directory: directory.to_owned(),
-            source,
-        })
+        written.map_err(cannot("write the identity file", directory))
     }
 
     /// Writes the file atomically, through a temporary file.
@@ -174,10 +172,7 @@ pub fn open(
     members: &BTreeMap<u64, String>,
     cluster: Option<u64>,
 ) -> Result<OpenedDirectory, DataDirError> {
-    let failed = |action| {
-        let directory = directory.to_owned();
-        move |source| DataDirError::Io { action, directory, source }
-    };
+    let failed = |action| cannot(action, directory);
     let mut disk = RealDisk::open(directory).map_err(failed("create or open files"))?;
     let lock_path = directory.join(LOCK_FILE);
     let lock = OpenOptions::new()

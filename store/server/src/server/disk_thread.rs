@@ -9,7 +9,7 @@
 //! `max_inflight_batches` on a follower).
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Instant;
 
 use labrys_raft::{LogIndex, PersistBatch, Sequence};
@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 
 use super::histogram::Histogram;
 use crate::disk::StorageError;
+use crate::lock;
 use crate::wal::Wal;
 
 /// Pending work.
@@ -42,28 +43,25 @@ pub struct DiskQueue {
 }
 
 impl DiskQueue {
-    fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Changes the queue, and wakes the thread.
+    fn change(&self, change: impl FnOnce(&mut Queue)) {
+        change(&mut lock(&self.queue));
+        self.filled.notify_one();
     }
 
     pub fn push(&self, batch: PersistBatch) {
-        self.lock().batches.push(batch);
-        self.filled.notify_one();
+        self.change(|queue| queue.batches.push(batch));
     }
 
     /// Allows the log up to and including `up_to` to be deleted in the background.
     pub fn compact(&self, up_to: LogIndex) {
-        let mut queue = self.lock();
-        queue.compact_up_to = queue.compact_up_to.max(up_to);
-        drop(queue);
-        self.filled.notify_one();
+        self.change(|queue| queue.compact_up_to = queue.compact_up_to.max(up_to));
     }
 
     /// Starts a new segment and deletes all compacted ones. The receiver fires when that is done.
     pub fn shrink(&self) -> oneshot::Receiver<()> {
         let (done, receiver) = oneshot::channel();
-        self.lock().shrinking.push(done);
-        self.filled.notify_one();
+        self.change(|queue| queue.shrinking.push(done));
         receiver
     }
 
@@ -74,17 +72,15 @@ impl DiskQueue {
 
     /// Stops the thread after it has written the queued batches.
     pub fn stop(&self) {
-        self.lock().stop = true;
-        self.filled.notify_one();
+        self.change(|queue| queue.stop = true);
     }
 
     /// Stops the thread and discards the queued batches, as a crash would.
     pub fn abandon(&self) {
-        let mut queue = self.lock();
-        queue.batches.clear();
-        queue.stop = true;
-        drop(queue);
-        self.filled.notify_one();
+        self.change(|queue| {
+            queue.batches.clear();
+            queue.stop = true;
+        });
     }
 
     /// Returns the sequence number of the last durable batch.
@@ -95,7 +91,7 @@ impl DiskQueue {
     /// Waits for work, or returns `None` when the queue is drained and stopped. Does not wait if
     /// `more` is true, which means that compacted segments remain to be deleted.
     fn take(&self, compacted: LogIndex, more: bool) -> Option<Queue> {
-        let mut queue = self.lock();
+        let mut queue = lock(&self.queue);
         while !more
             && queue.batches.is_empty()
             && queue.shrinking.is_empty()

@@ -20,7 +20,7 @@
 use std::fmt;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
 use clap::Subcommand;
@@ -29,6 +29,7 @@ use thiserror::Error;
 use tracing::warn;
 
 use crate::exit::Exit;
+use crate::lock;
 
 /// Maximum length of a pause: ten minutes, which is longer than any test needs.
 const MAX_PAUSE_MS: u64 = 600_000;
@@ -207,10 +208,6 @@ pub struct Failpoints {
 }
 
 impl Failpoints {
-    fn lock(&self) -> MutexGuard<'_, [Command; POINTS]> {
-        self.commands.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Executes a command.
     pub fn execute(&self, command: FailpointCommand) {
         match command {
@@ -226,7 +223,7 @@ impl Failpoints {
     }
 
     fn replace(&self, point: Point, action: Option<Action>, times_left: Option<u64>) {
-        let command = &mut self.lock()[point as usize];
+        let command = &mut lock(&self.commands)[point as usize];
         let hits = if action.is_some() { 0 } else { command.hits };
         *command = Command { action, times_left, hits, serial: command.serial + 1 };
         self.fast_paths[point as usize].is_set.store(action.is_some(), Ordering::Release);
@@ -235,7 +232,7 @@ impl Failpoints {
 
     /// Returns the state of all failpoints, in the order of [`Point::ALL`].
     pub fn list(&self) -> Vec<PointStatus> {
-        let commands = self.lock();
+        let commands = lock(&self.commands);
         let status = |point: &Point| {
             let Command { action, times_left, hits, .. } = commands[*point as usize];
             let passes = self.fast_paths[*point as usize].passes.load(Ordering::Relaxed);
@@ -251,7 +248,7 @@ impl Failpoints {
         if !fast_path.is_set.load(Ordering::Acquire) {
             return Ok(());
         }
-        let mut commands = self.lock();
+        let mut commands = lock(&self.commands);
         let Command { action: Some(action), times_left, serial, .. } = commands[point as usize]
         else {
             return Ok(());

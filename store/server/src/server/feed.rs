@@ -45,7 +45,7 @@ pub struct Feed {
 impl Feed {
     pub fn new(node: NodeHandle, connection: Arc<Usage>) -> Feed {
         let (alarm, alarms) = mpsc::unbounded_channel();
-        let stream = node.sleepers().lock().new_stream();
+        let stream = node.sleepers.lock().new_stream();
         Feed {
             node,
             connection,
@@ -79,7 +79,7 @@ impl Feed {
 
     pub fn remove(&mut self, id: WatchId) {
         let Some(watched) = self.watches.get(&id) else { return };
-        self.node.sleepers().lock().remove((self.stream, id), &watched.range);
+        self.node.sleepers.lock().remove((self.stream, id), &watched.range);
         // Its alarm must not reach a later watch with the same id.
         self.take_alarms();
         self.lagging.retain(|other| *other != id);
@@ -88,7 +88,7 @@ impl Feed {
 
     /// Returns the node's revision, if all changes up to that have been returned.
     pub fn through(&self) -> Option<Revision> {
-        let index = self.node.sleepers().lock();
+        let index = self.node.sleepers.lock();
         (self.lagging.is_empty() && self.alarms.is_empty()).then_some(index.through)
     }
 
@@ -122,7 +122,7 @@ impl Feed {
         let Watched { next, wants_previous, .. } = self.watches[&id];
         loop {
             let range = self.watches[&id].range.clone();
-            let memory = self.node.reply_memory().clone();
+            let memory = self.node.reply_memory.clone();
             let read = self.node.inspect_state(move |state| {
                 let mut changes =
                     state.machine().changes(next, &range, BATCH_REVISIONS, BATCH_BYTES);
@@ -137,7 +137,7 @@ impl Feed {
                 self.reservation = Some(reservation.for_connection(&self.connection));
                 return Some(changes);
             }
-            while !self.node.reply_memory().has_room_for(bytes) {
+            while !self.node.reply_memory.has_room_for(bytes) {
                 tokio::time::sleep(MEMORY_POLL_INTERVAL).await;
             }
         }
@@ -146,7 +146,7 @@ impl Feed {
     fn go_on_from(&mut self, id: WatchId, next: Revision) {
         let watched = self.watches.get_mut(&id).expect("it was lagging");
         watched.next = next;
-        let mut index = self.node.sleepers().lock();
+        let mut index = self.node.sleepers.lock();
         if next > index.through {
             index.insert(
                 (self.stream, id),
@@ -184,7 +184,7 @@ fn size_bytes(batch: &ChangeBatch) -> usize {
 impl Drop for Feed {
     fn drop(&mut self) {
         for (id, watched) in &self.watches {
-            self.node.sleepers().lock().remove((self.stream, *id), &watched.range);
+            self.node.sleepers.lock().remove((self.stream, *id), &watched.range);
         }
     }
 }

@@ -6,12 +6,11 @@
 //! is tried several times a second with a short timeout.
 
 use std::error::Error;
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrys_raft::{Message, MessageBody, NodeId, Payload};
+use labrys_raft::{Message, MessageBody, NodeId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataMap;
@@ -20,6 +19,7 @@ use tracing::{debug, warn};
 
 use super::cluster_id::ClusterId;
 use crate::client::transport::{Connection, Remote, chain};
+use crate::random;
 use crate::security::{Token, hint};
 
 /// Capacity of each peer's queue.
@@ -128,7 +128,7 @@ async fn run(
         if waiting.is_closed() {
             return;
         }
-        tokio::time::sleep(with_jitter(backoff, RandomState::new().build_hasher().finish())).await;
+        tokio::time::sleep(with_jitter(backoff, random())).await;
         backoff = (backoff * 2).min(MAX_BACKOFF);
     }
 }
@@ -192,14 +192,9 @@ async fn forward(
 }
 
 fn size_bytes(message: &Message) -> usize {
-    let payload = |payload: &Payload| match payload {
-        Payload::Noop => 0,
-        Payload::Command(bytes) => bytes.len(),
-        Payload::Membership(membership) => 64 * membership.members().len(),
-    };
     match &message.body {
         MessageBody::Append { entries, .. } => {
-            entries.iter().map(|entry| 32 + payload(&entry.payload)).sum()
+            entries.iter().map(|entry| 32 + entry.payload.size_bytes()).sum()
         }
         MessageBody::InstallSnapshot { data, .. } => 256 + data.len(),
         _ => 32,
@@ -225,7 +220,7 @@ fn batches_of(messages: &mut Vec<Message>) -> Vec<Vec<Message>> {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use labrys_raft::{Entry, LogIndex, Term};
+    use labrys_raft::{Entry, LogIndex, Payload, Term};
 
     use super::*;
 

@@ -161,7 +161,7 @@ impl Node for Services {
     ) -> Result<Response<Self::WatchStream>, Status> {
         let room = self
             .handle
-            .sleepers()
+            .sleepers
             .reserve(&request.get_ref().range)
             .map_err(Status::resource_exhausted)?;
         // At most one batch is buffered while the previous one is sent.
@@ -179,12 +179,11 @@ impl Node for Services {
         request: Request<Streaming<Vec<Message>>>,
     ) -> Result<Response<()>, Status> {
         self.admit_peer(&request)?;
-        let usage = request.extensions().get::<Arc<Usage>>().cloned();
-        let record_use = || usage.iter().for_each(|usage| usage.record(Class::Peer));
-        record_use();
+        let usage = Usage::of(request.extensions());
+        usage.record(Class::Peer);
         let mut batches = request.into_inner();
         while let Some(messages) = batches.message().await? {
-            record_use();
+            usage.record(Class::Peer);
             if !self.handle.deliver(messages) {
                 return Err(shutting_down());
             }

@@ -4,31 +4,32 @@
 //! Its queue needs no limit: at any time, at most one snapshot is being taken, at most one is being
 //! received, and at most one chunk is being read for each follower (see [`labrys_raft::Effect`]).
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 use std::time::Instant;
 
 use labrys_raft::{Input, NodeId};
 use tracing::{info, warn};
 
+use super::node_loop::NodeHandle;
 use super::replica::{SnapshotEvent, SnapshotJob};
 use crate::disk::StorageError;
 use crate::snapshots::{Received, SnapshotStore};
 
-/// Runs jobs until the queue closes or one fails, and passes each result to `report`. Stops early
-/// when `should_continue` returns false.
-pub fn run(
+/// Runs jobs until the queue closes or one fails, and reports each result to `node`. Stops early
+/// once `ending` is set.
+pub(super) fn run(
     id: NodeId,
     mut store: SnapshotStore,
     jobs: &Receiver<SnapshotJob>,
-    report: impl Fn(SnapshotEvent),
-    should_continue: &dyn Fn() -> bool,
+    node: &NodeHandle,
+    ending: &AtomicBool,
 ) -> Result<(), StorageError> {
-    while let Ok(job) = jobs.recv() {
-        if !should_continue() {
-            break;
-        }
+    while let Ok(job) = jobs.recv()
+        && !ending.load(Ordering::Relaxed)
+    {
         if let Some(event) = work(&mut store, id, job)? {
-            report(event);
+            node.snapshot_event(event);
         }
     }
     Ok(())

@@ -3,11 +3,12 @@
 //! with the prefix of its range changes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
+use crate::lock;
 use crate::machine::{Machine, RangeQuery, Revision};
 
 /// Names a watch among those of its stream.
@@ -49,7 +50,7 @@ impl Sleepers {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.index)
     }
 }
 

@@ -15,8 +15,9 @@ use bytes::Bytes;
 use labrys_raft::{Defects, LogIndex, NodeId, Snapshot, SnapshotPoint};
 
 use crate::database::stream::Cursor;
-use crate::database::{Checkpoint, Database, SharedDisk, Writer, catch_failure, lock};
-use crate::disk::{Disk, StorageError};
+use crate::database::{Checkpoint, Database, SharedDisk, Writer, catch_failure, manifest_name};
+use crate::disk::{Disk, StorageError, cannot};
+use crate::lock;
 use crate::machine::{Machine, MachineOptions, MachineSnapshot};
 
 fn database_name(number: u64) -> String {
@@ -64,8 +65,7 @@ impl SnapshotStore {
         options: MachineOptions,
         defects: Defects,
     ) -> Result<SnapshotStore, StorageError> {
-        let names =
-            disk.list().map_err(|source| StorageError::of("list", "the data directory", source))?;
+        let names = disk.list().map_err(cannot("list", "the data directory"))?;
         let numbers = names
             .iter()
             .filter_map(|name| name.strip_prefix("state-")?.split_once('.')?.0.parse().ok());
@@ -81,7 +81,7 @@ impl SnapshotStore {
         };
         for number in databases.into_keys() {
             let name = database_name(number);
-            if names.contains(&Database::manifest_name(&name)) {
+            if names.contains(&manifest_name(&name)) {
                 let database = Database::open(&store.disk, &name, defects)?;
                 store.databases.insert(number, Arc::downgrade(&database));
                 store.keep(database.checkpoint()?);
@@ -207,9 +207,9 @@ impl SnapshotStore {
             self.databases.remove(&number);
             let mut disk = lock(&self.disk);
             let name = database_name(number);
-            let failed = |source| StorageError::of("remove", &name, source);
+            let failed = cannot("remove", &name);
             // A manifest without its pages would look like damage.
-            disk.remove(&Database::manifest_name(&name)).map_err(failed)?;
+            disk.remove(&manifest_name(&name)).map_err(failed)?;
             disk.sync_directory().map_err(failed)?;
             disk.remove(&name).map_err(failed)?;
         }

@@ -65,7 +65,7 @@ impl Node {
             time_ms: 0,
             body: Body::Client(Command { write_id: WriteId::NONE, operation }),
         };
-        let payload = Payload::Command(command.encode().unwrap());
+        let payload = Payload::Command(command.encode());
         self.machine.apply(&Entry { term: Term(3), index: self.machine.applied().next(), payload });
     }
 

@@ -42,7 +42,7 @@ use labrys_raft::{Defect, Defects, HardState, LogIndex, NodeId, PersistBatch, Re
 
 pub use recovery::Repair;
 
-use crate::disk::{Disk, StorageError};
+use crate::disk::{Disk, StorageError, cannot, cannot_sync};
 use frame::FramePayload;
 
 /// The format version, stored in every segment header.
@@ -194,7 +194,7 @@ impl Wal {
         };
         self.failed = true;
         let name = oldest.name.clone();
-        self.disk.remove(&name).map_err(|source| StorageError::of("remove", &name, source))?;
+        self.disk.remove(&name).map_err(cannot("remove", &name))?;
         self.sync_directory()?;
         self.closed.pop_front();
         self.failed = false;
@@ -246,7 +246,7 @@ impl Wal {
             self.closed.push_back(previous);
         }
         let name = &self.segment.name;
-        self.disk.create(name).map_err(|source| StorageError::of("create", name, source))?;
+        self.disk.create(name).map_err(cannot("create", name))?;
         let header = FramePayload::Segment {
             version: FORMAT_VERSION,
             node: self.node,
@@ -270,21 +270,19 @@ impl Wal {
             return Ok(());
         }
         let [old, new] = [number - 1, number].map(|number| format!("{NEWEST}{number}"));
-        self.disk.create(&new).map_err(|source| StorageError::of("create", &new, source))?;
-        self.disk.remove(&old).map_err(|source| StorageError::of("remove", &old, source))
+        self.disk.create(&new).map_err(cannot("create", &new))?;
+        self.disk.remove(&old).map_err(cannot("remove", &old))
     }
 
     fn sync_directory(&mut self) -> Result<(), StorageError> {
-        self.disk
-            .sync_directory()
-            .map_err(|source| StorageError::of_sync("the data directory", source))
+        self.disk.sync_directory().map_err(cannot_sync("the data directory"))
     }
 
     fn write_frame(&mut self, payload: &FramePayload<'_>) -> Result<(), StorageError> {
         let name = &self.segment.name;
         self.buffer = frame::encode(self.next_frame, payload, std::mem::take(&mut self.buffer))?;
         let appended = self.disk.append(name, &self.buffer);
-        match appended.map_err(|source| StorageError::of("append to", name, source)) {
+        match appended.map_err(cannot("append to", name)) {
             Err(StorageError::Full { .. })
                 if self.options.defects.has(Defect::DiskFullSwallowed) => {}
             written => written?,
@@ -293,7 +291,7 @@ impl Wal {
         if synced.is_err() && self.options.defects.has(Defect::FsyncFailureRetry) {
             synced = self.disk.sync(name);
         }
-        synced.map_err(|source| StorageError::of_sync(name, source))?;
+        synced.map_err(cannot_sync(name))?;
         self.next_frame += 1;
         self.segment.bytes += self.buffer.len() as u64;
         Ok(())

@@ -18,7 +18,7 @@ use labrys_raft::{Defect, Defects, Entry, HardState, LogIndex, NodeId, PersistBa
 
 use super::frame::{self, FramePayload};
 use super::{FORMAT_VERSION, NEWEST, Segment};
-use crate::disk::{Disk, StorageError};
+use crate::disk::{Disk, StorageError, cannot, cannot_sync};
 
 /// A repair made during recovery: an invalid frame at the end of the log was cut off.
 ///
@@ -82,8 +82,7 @@ pub(super) fn recover(
     for segment in segments {
         if !reader.log.repairs.is_empty() {
             // Reached only with a defect that truncated an earlier segment.
-            disk.remove(&segment.name)
-                .map_err(|source| StorageError::of("remove", &segment.name, source))?;
+            disk.remove(&segment.name).map_err(cannot("remove", &segment.name))?;
             continue;
         }
         let is_last = Some(segment.number) == last;
@@ -100,23 +99,20 @@ const REWRITTEN: &str = "wal-rewritten.tmp";
 /// leaves the original segment intact, and possibly a partial copy under the temporary name.
 fn make_durable(disk: &mut dyn Disk, last: Option<&Segment>) -> Result<(), StorageError> {
     if let Some(Segment { name, .. }) = last {
-        let content = disk.read(name).map_err(|source| StorageError::of("read", name, source))?;
-        disk.remove(REWRITTEN).map_err(|source| StorageError::of("remove", REWRITTEN, source))?;
-        disk.create(REWRITTEN).map_err(|source| StorageError::of("create", REWRITTEN, source))?;
-        disk.append(REWRITTEN, &content)
-            .map_err(|source| StorageError::of("append to", REWRITTEN, source))?;
-        disk.sync(REWRITTEN).map_err(|source| StorageError::of_sync(REWRITTEN, source))?;
-        disk.rename(REWRITTEN, name)
-            .map_err(|source| StorageError::of("rename", REWRITTEN, source))?;
+        let content = disk.read(name).map_err(cannot("read", name))?;
+        disk.remove(REWRITTEN).map_err(cannot("remove", REWRITTEN))?;
+        disk.create(REWRITTEN).map_err(cannot("create", REWRITTEN))?;
+        disk.append(REWRITTEN, &content).map_err(cannot("append to", REWRITTEN))?;
+        disk.sync(REWRITTEN).map_err(cannot_sync(REWRITTEN))?;
+        disk.rename(REWRITTEN, name).map_err(cannot("rename", REWRITTEN))?;
     }
-    disk.sync_directory().map_err(|source| StorageError::of_sync("the data directory", source))
+    disk.sync_directory().map_err(cannot_sync("the data directory"))
 }
 
 /// Lists the segments in order and checks for gaps. The oldest ones may have been compacted. Also
 /// returns [`Reader::newest`].
 fn segments(disk: &dyn Disk) -> Result<(Vec<Segment>, u64), StorageError> {
-    let names =
-        disk.list().map_err(|source| StorageError::of("list", "the data directory", source))?;
+    let names = disk.list().map_err(cannot("list", "the data directory"))?;
     let mut segments: Vec<Segment> = names.iter().filter_map(|name| segment_of(name)).collect();
     segments.sort_unstable_by_key(|segment| segment.number);
     let marked = names.iter().filter_map(|name| name.strip_prefix(NEWEST)?.parse().ok());
@@ -146,7 +142,7 @@ impl Reader {
         is_last: bool,
     ) -> Result<(), StorageError> {
         let name = segment.name.clone();
-        let bytes = disk.read(&name).map_err(|source| StorageError::of("read", &name, source))?;
+        let bytes = disk.read(&name).map_err(cannot("read", &name))?;
         let corrupt = |offset: usize, detail: String| {
             Err(StorageError::CorruptLog { file: name.clone(), offset: offset as u64, detail })
         };
@@ -195,10 +191,9 @@ impl Reader {
     ) -> Result<(), StorageError> {
         let name = segment.name.clone();
         if offset == 0 {
-            disk.remove(&name).map_err(|source| StorageError::of("remove", &name, source))?;
+            disk.remove(&name).map_err(cannot("remove", &name))?;
         } else {
-            disk.truncate(&name, offset as u64)
-                .map_err(|source| StorageError::of("cut", &name, source))?;
+            disk.truncate(&name, offset as u64).map_err(cannot("cut", &name))?;
             self.log.segments.push_back(Segment { bytes: offset as u64, ..segment });
         }
         let dropped_bytes = (length - offset) as u64;

@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use labrys_checker::verdict::Validity;
 use labrys_config::files::write_file;
-use labrys_history::write_json_lines;
+use labrys_reports::summary;
+use labrys_store_simulator::diagram;
 use labrys_store_simulator::scenario::{Reported, SCENARIOS, Scenario, ScenarioRun};
-use labrys_store_simulator::{Simulated, diagram};
 use serde_json::json;
 
+use crate::sim::history_of;
 use crate::{Outcome, exit_code, print_json, usage};
 
 const EXAMPLES: &str = "\
@@ -65,28 +66,29 @@ pub fn run(Arguments { name, defect: defects, svg, out, json }: &Arguments) -> O
     let Some(name) = name else { return list(*json) };
     let scenario = &load(name).map_err(usage("scenario"))?;
     let scenario_run = scenario.run(defects).map_err(usage("scenario"))?;
+    let simulated = &scenario_run.simulated;
     let messages = || diagram::of_scenario(scenario, defects, &scenario_run);
     if let Some(file) = svg {
         write_file(file, messages())?;
     }
     if let Some(directory) = out {
-        let Simulated { history, verdict, .. } = &scenario_run.simulated;
-        let mut events = Vec::new();
-        write_json_lines(&mut events, history.events())?;
-        write_file(&directory.join("history.jsonl"), events)?;
-        write_file(&directory.join("verdict.json"), serde_json::to_string_pretty(verdict)?)?;
+        write_file(&directory.join("history.jsonl"), history_of(simulated)?)?;
+        write_file(
+            &directory.join("verdict.json"),
+            serde_json::to_string_pretty(&simulated.verdict)?,
+        )?;
         write_file(&directory.join("messages.svg"), messages())?;
     }
-    let validity = scenario_run.simulated.verdict.validity;
+    let validity = simulated.verdict.validity;
     let as_expected = scenario.expectation(defects).map(|expected| expected == validity);
     if *json {
-        let violations = scenario_run.simulated.violations.iter().map(ToString::to_string);
+        let violations = simulated.violations.iter().map(ToString::to_string);
         print_json(&json!({
             "scenario": scenario.name,
             "defects": defects,
             "steps": scenario_run.steps,
             "intervals": scenario_run.intervals,
-            "verdict": scenario_run.simulated.verdict,
+            "verdict": simulated.verdict,
             "seen_by": scenario_run.seen_by,
             "violations": violations.collect::<Vec<_>>(),
             "as_expected": as_expected,
@@ -113,19 +115,10 @@ fn print_result(scenario: &Scenario, scenario_run: &ScenarioRun, as_expected: Op
         println!("{:>12.3} ms  {step}{happened}", *at_ns as f64 / 1e6);
     }
     println!();
-    let failed_checks = scenario_run
-        .simulated
-        .verdict
-        .checks
-        .iter()
-        .filter(|check| check.validity != Validity::Valid);
+    let verdict = &scenario_run.simulated.verdict;
+    let failed_checks = verdict.checks.iter().filter(|check| check.validity != Validity::Valid);
     for check in failed_checks {
-        println!(
-            "{}: {}: {}",
-            check.checker,
-            labrys_reports::summary::word(check.validity),
-            check.reason
-        );
+        println!("{}: {}: {}", check.checker, summary::word(check.validity), check.reason);
     }
     if !scenario_run.seen_by.is_empty() {
         println!("seen by {}", scenario_run.seen_by.join(", "));
@@ -135,8 +128,5 @@ fn print_result(scenario: &Scenario, scenario_run: &ScenarioRun, as_expected: Op
         Some(false) => ", which was not expected",
         None => "",
     };
-    println!(
-        "\n{}{expected}",
-        labrys_reports::summary::word(scenario_run.simulated.verdict.validity)
-    );
+    println!("\n{}{expected}", summary::word(verdict.validity));
 }

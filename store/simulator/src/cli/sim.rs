@@ -111,9 +111,7 @@ impl Source {
 }
 
 fn read(path: &Path) -> Result<Options, ConfigError> {
-    let text = std::fs::read_to_string(path)
-        .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
-    Options::parse(&text, path)
+    Options::parse(&labrys_config::files::read_input(path)?, path)
 }
 
 fn with_recorded_faults(run: &RunDirectory) -> Result<TestOptions> {
@@ -231,7 +229,7 @@ fn result_of(config: &Config, simulated: &Simulated) -> RunResult {
     }
 }
 
-fn history_of(simulated: &Simulated) -> Result<Vec<u8>> {
+pub fn history_of(simulated: &Simulated) -> Result<Vec<u8>> {
     let mut lines = Vec::new();
     write_json_lines(&mut lines, simulated.history.events())?;
     Ok(lines)

@@ -7,13 +7,12 @@ use std::rc::Rc;
 
 use hashbrown::HashMap;
 use labrys_raft::{
-    Config, Defects, Effect, HardState, Input, LogIndex, Membership, Message, MessageBody, Node,
-    NodeId, Recovered, Role,
+    Config, Defects, Effect, Input, LogIndex, Membership, Message, MessageBody, Node, NodeId,
+    Recovered, Role,
 };
 use rustc_hash::FxBuildHasher;
 
 use super::state::MAX_NODES;
-use crate::trace::label_of;
 
 const ELECTION_TIMEOUT_MS: u64 = 1_000;
 
@@ -61,8 +60,7 @@ impl fmt::Display for View {
             Role::Leader => "leader",
         };
         let log: Vec<String> = self.log.iter().map(u8::to_string).collect();
-        let term = self.term;
-        let commit = self.commit;
+        let View { term, commit, .. } = self;
         write!(
             formatter,
             "{role} in term {term}, log terms [{}], commitIndex {commit}",
@@ -92,12 +90,11 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub fn new(nodes: usize, defects: Defects) -> Result<Cluster, String> {
+    pub fn new(nodes: usize, defects: Defects) -> anyhow::Result<Cluster> {
         let mut cluster = Cluster { nodes, defects, ..Cluster::default() };
         for node in 0..nodes {
             let config = cluster.config(node as u64 + 1);
-            let started =
-                Node::new(config, Recovered::default(), 0).map_err(|error| error.to_string())?;
+            let started = Node::new(config, Recovered::default(), 0)?;
             cluster.initial[node] = cluster.intern_node(started, 0);
         }
         Ok(cluster)
@@ -128,15 +125,15 @@ impl Cluster {
         &self.node_states[node as usize].view
     }
 
-    pub fn label(&self, message: u32) -> String {
-        self.messages.get(message as usize).map(label_of).unwrap_or_default()
+    pub fn message(&self, message: u32) -> &Message {
+        &self.messages[message as usize]
     }
 
     /// Returns whether `message` is a reply that has no effect on a node in this state or any later
     /// one.
     pub fn is_obsolete(&mut self, message: u32, node: u32) -> bool {
-        let view = &self.node_states[node as usize].view;
-        let Message { term, body, .. } = &self.messages[message as usize];
+        let view = self.view(node);
+        let Message { term, body, .. } = self.message(message);
         let is_late =
             term.0 < u64::from(view.term) || (term.0 == u64::from(view.term) && !view.is_leader);
         match body {
@@ -172,7 +169,7 @@ impl Cluster {
                 inputs.push_back(Input::Tick { now_ms });
             }
             Stimulus::Receive(message) => {
-                inputs.push_back(Input::Receive(self.messages[message as usize].clone()))
+                inputs.push_back(Input::Receive(self.message(message).clone()))
             }
             Stimulus::Restart => {
                 let config = self.config(node.status().id.0);
@@ -239,10 +236,9 @@ impl Cluster {
 /// Returns the state that `node` would recover from its disk. Here, all writes are durable by the
 /// end of a step, so nothing is lost.
 fn recovered(node: &Node) -> Recovered {
-    let hard_state: HardState = node.hard_state();
     let entries =
         (1..=node.status().last_index.0).filter_map(|index| node.entry(LogIndex(index)).cloned());
-    Recovered { hard_state, entries: entries.collect(), ..Recovered::default() }
+    Recovered { hard_state: node.hard_state(), entries: entries.collect(), ..Recovered::default() }
 }
 
 fn view_of(node: &Node) -> View {

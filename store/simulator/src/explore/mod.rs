@@ -54,7 +54,7 @@ use serde::Serialize;
 
 use self::cluster::{Cluster, Stimulus};
 use self::state::{Action, MAX_NODES, MAX_TERMS, State};
-use crate::trace::{Trace, TracedMark, TracedMessage};
+use crate::trace::{Trace, label_of};
 
 /// Bounds of an exploration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,7 +136,7 @@ fn search(bounds: &Bounds, defects: Defects, keeps_obsolete: bool) -> anyhow::Re
         (1..=MAX_TERMS as u64).contains(&highest_term),
         "{highest_term} is out of range for the highest term: use 1 to 7"
     );
-    let cluster = Cluster::new(nodes, defects).map_err(anyhow::Error::msg)?;
+    let cluster = Cluster::new(nodes, defects)?;
     let mut first = State::default();
     first.nodes = cluster.initial;
     let mut known = Visited::default();
@@ -343,7 +343,7 @@ impl Search<'_> {
         actions.push(last);
         let mut state = self.known.states[0];
         let mut trace = Trace { is_kept: true, ..Trace::default() };
-        let mut on_link = [None; MAX_NODES * MAX_NODES];
+        let mut on_link = [[None; MAX_NODES]; MAX_NODES];
         let mut steps = Vec::new();
         for (number, action) in actions.into_iter().enumerate() {
             let at_ns = (number as u64 + 1) * 1_000_000;
@@ -352,9 +352,9 @@ impl Search<'_> {
                 Action::Timeout(_) => Stimulus::Timeout,
                 Action::Restart(_) => Stimulus::Restart,
                 Action::Deliver { from, .. } => {
-                    let sent: Option<usize> = on_link[usize::from(from) * MAX_NODES + node].take();
-                    let traced = sent.and_then(|sent| trace.messages.get_mut(sent));
-                    traced.into_iter().for_each(|message| message.arrived_ns = Some(at_ns));
+                    if let Some(sent) = on_link[usize::from(from)][node].take() {
+                        trace.record_arrival(sent, at_ns);
+                    }
                     Stimulus::Receive(state.link(usize::from(from), node).unwrap_or_default())
                 }
             };
@@ -367,20 +367,11 @@ impl Search<'_> {
                 } else {
                     stimulus.to_string()
                 };
-                trace.marks.push(TracedMark { at_ns, node, label });
+                trace.record_mark(at_ns, node, &label);
             }
             for (to, message) in &outcome.sent {
-                on_link[node * MAX_NODES + to] = Some(trace.messages.len());
-                let label = self.cluster.label(*message);
-                let sent_ns = at_ns;
-                let arrived_ns = None;
-                trace.messages.push(TracedMessage {
-                    sent_ns,
-                    arrived_ns,
-                    from: node,
-                    to: *to,
-                    label,
-                });
+                let message = self.cluster.message(*message);
+                on_link[node][*to] = Some(trace.record_send(at_ns, node, *to, message));
             }
             let what = match (action, stimulus) {
                 (Action::Deliver { from, .. }, Stimulus::Receive(message)) => {
@@ -388,7 +379,7 @@ impl Search<'_> {
                         "n{} receives from n{}: {}",
                         node + 1,
                         from + 1,
-                        self.cluster.label(message)
+                        label_of(self.cluster.message(message))
                     )
                 }
                 _ => format!("n{}: {stimulus}", node + 1),

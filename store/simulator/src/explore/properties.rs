@@ -3,7 +3,7 @@
 
 use super::cluster::{Cluster, View};
 use super::state::State;
-use crate::oracles::Property;
+use crate::oracles::{Property, lacks_committed};
 
 /// Checks the properties that a step of `node` can violate, and records new leaders and commits in
 /// `state`.
@@ -49,25 +49,16 @@ fn elections(state: &mut State, node: usize, view: &View) -> Option<String> {
 
 /// A leader has every entry that was committed in an earlier term (5.4).
 fn leaders(state: &State, node: usize, view: &View) -> Option<String> {
-    let committed = state.committed.iter().enumerate();
-    let earlier = committed
-        .filter(|(_, (term, in_term))| view.is_leader && *term != 0 && *in_term < view.term);
-    earlier
-        .map(|(position, (term, _))| (position, *term))
-        .find(|(position, term)| view.log.get(*position) != Some(term))
-        .map(|(position, term)| {
-            let actual = view
-                .log
-                .get(position)
-                .map_or_else(String::new, |found| format!(" (its entry there is of term {found})"));
-            let node = node + 1;
-            let index = position + 1;
-            let leader_term = view.term;
-            format!(
-                "n{node} leads term {leader_term} without the committed entry {index} of term \
-                 {term}{actual}"
-            )
-        })
+    if !view.is_leader {
+        return None;
+    }
+    for (position, &(term, in_term)) in state.committed.iter().enumerate() {
+        let found = view.log.get(position).copied();
+        if term != 0 && in_term < view.term && found != Some(term) {
+            return Some(lacks_committed(node, view.term, position as u64 + 1, term, found));
+        }
+    }
+    None
 }
 
 /// No two nodes commit different entries at an index (5.4.3).

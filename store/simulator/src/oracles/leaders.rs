@@ -3,6 +3,7 @@
 //! implies the rest.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use labrys_raft::{LogIndex, Role, Status};
 use labrys_store::server::Replica;
@@ -36,16 +37,24 @@ impl Leaders {
         if index <= status.snapshot.0 {
             return None;
         }
-        let found = replica.raft().term_at(LogIndex(index));
-        (found.map(|found| found.0) != Some(term)).then(|| {
-            let actual = found
-                .map_or_else(String::new, |found| format!(" (its entry there is of term {found})"));
-            let name = node + 1;
-            let leader_term = status.term;
-            format!(
-                "n{name} leads term {leader_term} without the committed entry {index} of term \
-                 {term}{actual}"
-            )
-        })
+        let found = replica.raft().term_at(LogIndex(index)).map(|found| found.0);
+        (found != Some(term)).then(|| lacks_committed(node, status.term.0, index, term, found))
     }
+}
+
+/// Describes a leader whose entry at `index` has the term `found`, and not the committed `term`.
+pub(crate) fn lacks_committed<T: Display>(
+    node: usize,
+    leader_term: T,
+    index: u64,
+    term: T,
+    found: Option<T>,
+) -> String {
+    let actual =
+        found.map_or_else(String::new, |found| format!(" (its entry there is of term {found})"));
+    let name = node + 1;
+    format!(
+        "n{name} leads term {leader_term} without the committed entry {index} of term \
+         {term}{actual}"
+    )
 }

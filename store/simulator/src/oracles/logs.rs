@@ -3,8 +3,9 @@
 //! payload and the same preceding term.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use labrys_raft::{Entry, LogIndex, Payload, PersistBatch};
+use labrys_raft::{Entry, LogIndex, PersistBatch};
 use labrys_store::server::Replica;
 
 /// The payload hash and preceding term of every entry ever appended, by index and term.
@@ -45,7 +46,7 @@ impl Logs {
         entry: &Entry,
         previous_term: Option<u64>,
     ) -> Option<String> {
-        let content = payload_hash(entry);
+        let content = BuildHasherDefault::<DefaultHasher>::default().hash_one(&entry.payload);
         let key = (entry.index.0, entry.term.0);
         let seen = self.seen.entry(key).or_insert(Seen { content, previous_term, node });
         let description = format!(
@@ -68,19 +69,5 @@ impl Logs {
             }
             _ => None,
         }
-    }
-}
-
-/// Hashes the payload with FNV-1a, which is the same on every machine.
-fn payload_hash(entry: &Entry) -> u64 {
-    let fnv = |kind: u8, bytes: &[u8]| {
-        std::iter::once(&kind).chain(bytes).fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-            (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
-        })
-    };
-    match &entry.payload {
-        Payload::Noop => fnv(0, &[]),
-        Payload::Command(bytes) => fnv(1, bytes),
-        Payload::Membership(membership) => fnv(2, format!("{membership:?}").as_bytes()),
     }
 }

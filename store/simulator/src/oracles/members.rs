@@ -30,13 +30,13 @@ impl Members {
         replica: &Replica,
         batch: &PersistBatch,
     ) -> Option<String> {
-        let is_change = |entry: &&Entry| matches!(entry.payload, Payload::Membership(_));
+        let is_change = |entry: &Entry| matches!(entry.payload, Payload::Membership(_));
         let truncates = batch.reset_after.is_some() || batch.truncate_from.is_some();
-        if !truncates && !batch.entries.iter().any(|entry| is_change(&entry)) {
+        if !truncates && !batch.entries.iter().any(is_change) {
             return None;
         }
         let mut broken = None;
-        for entry in batch.entries.iter().filter(is_change) {
+        for entry in &batch.entries {
             let Payload::Membership(next) = &entry.payload else { continue };
             let before = self.newest.insert(node, (entry.index, Membership::clone(next)));
             let rule = broken_rule(replica, before.as_ref(), entry, next);

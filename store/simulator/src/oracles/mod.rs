@@ -30,9 +30,12 @@ mod states;
 
 use std::fmt;
 
+use labrys_config::Checks;
 use labrys_raft::{LogIndex, Message, PersistBatch, Role, Status};
-use labrys_store::machine::Machine;
 use labrys_store::server::Replica;
+
+use crate::node::Process;
+pub(crate) use leaders::lacks_committed;
 
 /// A property that an oracle checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -128,9 +131,8 @@ pub(crate) struct Oracles {
 }
 
 impl Oracles {
-    /// Returns oracles that report nothing, for black-box runs.
-    pub fn off() -> Oracles {
-        Oracles { is_off: true, ..Oracles::default() }
+    pub fn new(checks: Checks) -> Oracles {
+        Oracles { is_off: checks == Checks::BlackBox, ..Oracles::default() }
     }
 
     fn note(&mut self, at_ns: u64, property: Property, what: Option<String>) {
@@ -142,7 +144,8 @@ impl Oracles {
     }
 
     /// Checks a node after a step or a start.
-    pub fn stepped(&mut self, at_ns: u64, node: usize, replica: &Replica, machine: &Machine) {
+    pub fn stepped(&mut self, at_ns: u64, node: usize, process: &Process) {
+        let replica = &process.replica;
         let status = replica.raft().status();
         let what = self.elections.stepped(node, &status);
         self.note(at_ns, Property::ElectionSafety, what);
@@ -164,7 +167,7 @@ impl Oracles {
             let what = self.durability.committing(node, replica, status.commit, before);
             self.note(at_ns, Property::DurableBeforePromised, what);
         }
-        let what = self.states.stepped(node, machine, &status);
+        let what = self.states.stepped(node, process.applier.machine(), &status);
         self.note(at_ns, Property::StateMachineSafety, what);
     }
 

@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use include_dir::{Dir, File, include_dir};
-use labrys_checker::Budget;
 use labrys_checker::verdict::Validity;
 use labrys_config::{Concurrency, TestOptions};
 use labrys_seed::Seed;
@@ -150,7 +149,7 @@ impl Scenario {
         for (position, (line, step)) in steps.into_iter().enumerate() {
             runner.perform(line, step).map_err(|problem| self.step_error(position, problem))?;
         }
-        runner.finish(Budget::unlimited()).with_context(named)
+        runner.finish().with_context(named)
     }
 
     fn step_error(&self, position: usize, problem: String) -> anyhow::Error {

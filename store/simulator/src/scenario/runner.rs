@@ -14,9 +14,9 @@ use labrys_workloads::generator::{Invocation, Thread};
 use serde::Serialize;
 
 use super::{ScenarioRun, ScriptLine};
-use crate::run::{Ended, check_world, node_options};
+use crate::run::{Ended, check_world, store_options};
 use crate::violation;
-use crate::world::{Event, ProcessFault, World, position};
+use crate::world::{Event, MILLISECOND, ProcessFault, World, position};
 
 /// An executed step.
 #[allow(missing_docs, reason = "the field names are self-explanatory")]
@@ -60,27 +60,22 @@ fn id_of(node: usize) -> NodeId {
     NodeId(node as u64 + 1)
 }
 
-const MILLISECOND: u64 = 1_000_000;
 const STEP_GAP_NS: u64 = 1_000;
 /// Fault ID for the faults that the script injects.
 const SCRIPT: u64 = u64::MAX - 1;
 /// How long to wait for an operation to complete.
-const OPERATION_WAIT_MS: u64 = 5_000;
-const ELECTION_MS: u64 = 50;
+const OPERATION_WAIT_NS: u64 = 5_000 * MILLISECOND;
+const ELECTION_NS: u64 = 50 * MILLISECOND;
 
 impl ScriptRunner {
     pub fn new(
         config: &crate::Config,
         one_entry_per_message: bool,
     ) -> Result<ScriptRunner, ConfigError> {
-        let options_for_node = node_options(config)?;
-        let options = |id| {
-            let mut options = options_for_node(id);
-            if one_entry_per_message {
-                (options.raft.max_batch_entries, options.raft.max_inflight_batches) = (1, 1);
-            }
-            options
-        };
+        let mut options = store_options(config)?;
+        if one_entry_per_message {
+            (options.raft.max_batch_entries, options.raft.max_inflight_batches) = (1, 1);
+        }
         let mut world =
             World::new(config, client_options(&config.test)?, options, &Schedule::default());
         world.trace.is_kept = true;
@@ -161,30 +156,20 @@ impl ScriptRunner {
                 self.world.lost_replies.insert(client);
             }
             ScriptLine::Clock(node, ms) => {
-                let now_ns = self.world.now_ns;
-                self.world.nodes[node].clock.jump(now_ns, ms * MILLISECOND);
+                self.world.nodes[node].clock.jump(self.world.now_ns, ms * MILLISECOND);
                 self.world.wake(node);
-                self.world.trace.record_mark(now_ns, node, &format!("clock +{ms} ms"));
+                self.world.mark(node, &format!("clock +{ms} ms"));
             }
             ScriptLine::Drift(node, percent) => {
-                let now_ns = self.world.now_ns;
-                self.world.nodes[node].clock.drift(now_ns, percent);
-                self.world.trace.record_mark(now_ns, node, &format!("clock {percent:+} %"));
+                self.world.nodes[node].clock.drift(self.world.now_ns, percent);
+                self.world.mark(node, &format!("clock {percent:+} %"));
             }
             ScriptLine::Transfer(from, to) => {
-                self.world.trace.record_mark(
-                    self.world.now_ns,
-                    from,
-                    &format!("transfer to n{} requested", to + 1),
-                );
+                self.world.mark(from, &format!("transfer to n{} requested", to + 1));
                 self.world.request(from, ClientRequest::Transfer(Some(id_of(to))));
             }
             ScriptLine::Remove { member, leader } => {
-                self.world.trace.record_mark(
-                    self.world.now_ns,
-                    leader,
-                    &format!("removal of n{} requested", member + 1),
-                );
+                self.world.mark(leader, &format!("removal of n{} requested", member + 1));
                 self.world
                     .request(leader, ClientRequest::Change(Change::Remove { id: id_of(member) }));
             }
@@ -196,13 +181,17 @@ impl ScriptRunner {
     }
 
     fn advance(&mut self, for_ns: u64) {
-        let until_ns = self.world.now_ns + for_ns;
-        self.advance_until(until_ns, |_| false);
+        self.advance_until(for_ns, |_| false);
     }
 
-    /// Advances the simulation until `condition` holds or the time reaches `until_ns`. Returns
+    /// Advances the simulation until `condition` holds or `timeout_ns` have passed. Returns
     /// whether the condition holds.
-    fn advance_until(&mut self, until_ns: u64, condition: impl Fn(&ScriptRunner) -> bool) -> bool {
+    fn advance_until(
+        &mut self,
+        timeout_ns: u64,
+        condition: impl Fn(&ScriptRunner) -> bool,
+    ) -> bool {
+        let until_ns = self.world.now_ns.saturating_add(timeout_ns);
         self.world.event_queue.push(until_ns, Event::Schedule);
         loop {
             self.collect();
@@ -230,22 +219,19 @@ impl ScriptRunner {
     }
 
     fn time_out(&mut self, node: usize) {
-        let now_ns = self.world.now_ns;
         let timeout_ns = self.world.election_timeout_ns();
-        self.world.trace.record_mark(now_ns, node, "election timeout");
+        self.world.mark(node, "election timeout");
         // Longer than any randomized election timeout.
-        self.world.nodes[node].clock.jump(now_ns, 3 * timeout_ns);
+        self.world.nodes[node].clock.jump(self.world.now_ns, 3 * timeout_ns);
         self.world.wake(node);
     }
 
     fn elect(&mut self, node: usize) -> String {
         self.time_out(node);
-        let leads = move |runner: &ScriptRunner| runner.world.leads(node);
         let before = self.world.term_of(node);
-        let until_ns = self.world.now_ns + ELECTION_MS * MILLISECOND;
-        if self
-            .advance_until(until_ns, |runner| leads(runner) && runner.world.term_of(node) > before)
-        {
+        let is_elected =
+            |runner: &ScriptRunner| runner.world.leads(node) && runner.world.term_of(node) > before;
+        if self.advance_until(ELECTION_NS, is_elected) {
             return format!("n{} leads term {}", node + 1, self.world.term_of(node));
         }
         format!("n{} is not elected", node + 1)
@@ -272,9 +258,8 @@ impl ScriptRunner {
     }
 
     fn wait_for(&mut self, client: usize) -> Result<String, String> {
-        let until_ns = self.world.now_ns + OPERATION_WAIT_MS * MILLISECOND;
         let is_complete = move |runner: &ScriptRunner| runner.outcomes.contains_key(&client);
-        if self.advance_until(until_ns, is_complete) {
+        if self.advance_until(OPERATION_WAIT_NS, is_complete) {
             return Ok(self.outcomes[&client].clone());
         }
         Err(format!("c{} has no operation to wait for", client + 1))
@@ -300,11 +285,12 @@ impl ScriptRunner {
     }
 
     fn heal(&mut self) {
-        (1..=self.cuts).for_each(|cut| {
+        for cut in 1..=self.cuts {
             self.world.network.heal(cut);
-        });
-        let held: Vec<(usize, usize)> = self.world.held_links.keys().copied().collect();
-        held.into_iter().for_each(|(from, to)| self.world.release_link(from, to));
+        }
+        while let Some(&(from, to)) = self.world.held_links.keys().next() {
+            self.world.release_link(from, to);
+        }
         self.world.nodes.iter_mut().for_each(|node| node.slow_sync_ns = 0);
         self.world.lost_replies.clear();
         self.end_intervals(|interval| {
@@ -323,8 +309,7 @@ impl ScriptRunner {
     fn end_process(&mut self, node: usize, loses_power: bool, label: &str) {
         self.resume(node);
         self.begin_interval(node, label);
-        self.world.nodes[node].down_by.insert(SCRIPT);
-        self.world.kill(node, loses_power.then(PowerLoss::default));
+        self.world.take_down(SCRIPT, node, loses_power.then(PowerLoss::default));
     }
 
     fn restart(&mut self, node: usize) {
@@ -353,22 +338,19 @@ impl ScriptRunner {
                 self.restart(node);
             }
         }
-        let timeout_ns =
-            u64::try_from(self.world.config.recovery_timeout().as_nanos()).unwrap_or(u64::MAX);
-        let until_ns = self.world.now_ns.saturating_add(timeout_ns);
-        self.advance_until(until_ns, |runner| runner.world.members_have_converged());
+        let timeout_ns = self.world.recovery_timeout_ns();
+        self.advance_until(timeout_ns, |runner| runner.world.members_have_converged());
         self.world.describe_nodes()
     }
 
     /// Heals all faults, compares the replicas, and checks the history.
-    pub fn finish(mut self, budget: Budget<'_>) -> anyhow::Result<ScenarioRun> {
+    pub fn finish(mut self) -> anyhow::Result<ScenarioRun> {
         if !self.is_settled {
             let at_ns = self.world.now_ns;
             let happened = self.settle();
             self.steps.push(Reported { at_ns, step: "settle".to_owned(), happened });
         }
-        let until_ns = self.world.now_ns + 2 * OPERATION_WAIT_MS * MILLISECOND;
-        self.advance_until(until_ns, |runner| {
+        self.advance_until(2 * OPERATION_WAIT_NS, |runner| {
             runner.world.threads.is_idle() && runner.world.members_have_converged()
         });
         let ended = match (self.failed_expectation.take(), self.world.members_have_converged()) {
@@ -377,7 +359,7 @@ impl ScriptRunner {
             (None, false) => Ended::Unavailable { what: self.world.describe_nodes() },
         };
         let ScriptRunner { world, steps, intervals, .. } = self;
-        let simulated = check_world(world, ended, budget)?;
+        let simulated = check_world(world, ended, Budget::unlimited())?;
         let violations = violation::all(&simulated.verdict).into_iter();
         let seen_by: BTreeSet<String> = violations.map(|violation| violation.id.checker).collect();
         Ok(ScenarioRun { steps, intervals, simulated, seen_by: seen_by.into_iter().collect() })

@@ -26,8 +26,6 @@
 //!
 //! Nodes and clients are numbered from 1 in scripts, and from 0 in the code.
 
-use std::time::Duration;
-
 use labrys_history::Value;
 use labrys_workloads::Op;
 
@@ -144,12 +142,11 @@ fn numbered(word: &str, letter: char) -> Option<usize> {
 fn milliseconds(word: &str) -> Result<u64, String> {
     let (digits, unit) =
         word.split_at(word.find(|c: char| !c.is_ascii_digit()).unwrap_or(word.len()));
-    let duration = match (digits.parse::<u32>(), unit) {
-        (Ok(number), "ms") => Duration::from_millis(u64::from(number)),
-        (Ok(number), "s") => Duration::from_secs(u64::from(number)),
-        _ => return Err(format!("`{word}` is not a duration. Use e.g. 100ms or 5s")),
-    };
-    Ok(duration.as_millis() as u64)
+    match (digits.parse::<u32>(), unit) {
+        (Ok(number), "ms") => Ok(u64::from(number)),
+        (Ok(number), "s") => Ok(u64::from(number) * 1000),
+        _ => Err(format!("`{word}` is not a duration. Use e.g. 100ms or 5s")),
+    }
 }
 
 /// Parses a drift such as `-20%` or `+5%`.

@@ -256,13 +256,10 @@ fn check<M: Parse>(model: &M, lines: &[Line]) -> anyhow::Result<Cell> {
     let before = cpu_used()?;
     let verdict = labrys_linearizability::check(model, &history);
     let cpu_seconds = cpu_used()?.saturating_sub(before).as_secs_f64();
-    Ok(match verdict.validity() {
-        labrys_linearizability::Validity::Valid => {
-            Cell::Decided { validity: Validity::Valid, cpu_seconds }
-        }
-        labrys_linearizability::Validity::Invalid => {
-            Cell::Decided { validity: Validity::Invalid, cpu_seconds }
-        }
-        labrys_linearizability::Validity::Unknown => Cell::Missing(verdict.to_string()),
-    })
+    let validity = match verdict.validity() {
+        labrys_linearizability::Validity::Valid => Validity::Valid,
+        labrys_linearizability::Validity::Invalid => Validity::Invalid,
+        labrys_linearizability::Validity::Unknown => return Ok(Cell::Missing(verdict.to_string())),
+    };
+    Ok(Cell::Decided { validity, cpu_seconds })
 }

@@ -158,15 +158,11 @@ pub(super) async fn run(
     };
     let (driven, cpu_before) = tokio::join!(drive(clients, options), after_warm_up);
     let (mut measured, puts) = driven?;
-    measured.per_cpu_second = Some(
-        measured.per_second * options.duration.as_secs_f64()
-            / (cluster.cpu_seconds()? - cpu_before?),
-    );
+    let requests = measured.per_second * options.duration.as_secs_f64();
+    measured.per_cpu_second = Some(requests / (cluster.cpu_seconds()? - cpu_before?));
     let written = cluster.written_bytes()?.saturating_sub(written_before);
-    Ok(Measured {
-        written_bytes_per_put: (puts > 0).then(|| written as f64 / puts as f64),
-        ..measured
-    })
+    measured.written_bytes_per_put = (puts > 0).then(|| written as f64 / puts as f64);
+    Ok(measured)
 }
 
 pub(super) fn key(number: u64) -> Bytes {

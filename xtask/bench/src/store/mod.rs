@@ -126,13 +126,12 @@ pub async fn run(options: StoreOptions, namespaces: TestNamespaces) -> anyhow::R
     let nodes = if options.no_growth { 3 } else { MAX_NODES };
     let machines = Machines::build(&namespaces, nodes, &options.load.directory)?;
     let mut systems = vec![System::LabrysStore];
-    if options.no_etcd || !has_etcd() {
-        eprintln!(
-            "etcd is not measured{}",
-            if options.no_etcd { "" } else { ": it is not installed" }
-        );
-    } else {
+    if options.no_etcd {
+        eprintln!("etcd is not measured");
+    } else if has_etcd() {
         systems.push(System::Etcd);
+    } else {
+        eprintln!("etcd is not measured: it is not installed");
     }
     let rows = loads(&machines, &systems, &options).await?;
     let mut times = vec![failovers(&machines, &systems, options.failovers).await?];

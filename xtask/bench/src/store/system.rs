@@ -115,7 +115,6 @@ pub(super) fn has_etcd() -> bool {
 
 /// A running cluster; killed when dropped.
 pub(super) struct Cluster {
-    pub system: System,
     described: Described,
     pub nodes: Nodes,
     hosts: Vec<Arc<dyn Host>>,
@@ -139,7 +138,7 @@ impl Cluster {
         };
         let nodes = machines.place(&described, count, &settings)?;
         let addresses = (0..count).map(|node| nodes.client_address(node)).collect();
-        let cluster = Cluster { system, described, nodes, hosts, addresses };
+        let cluster = Cluster { described, nodes, hosts, addresses };
         for node in 0..count {
             cluster.nodes.start(node).await?;
         }
@@ -162,8 +161,8 @@ impl Cluster {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         // If a node has crashed, return that as the error, because it explains the missing leader.
-        let _ = self.nodes.readiness(std::time::Duration::from_secs(2)).await?;
-        bail!("{} has no leader after {} s", self.system.name(), READY_WITHIN.as_secs())
+        let _ = self.nodes.readiness(Duration::from_secs(2)).await?;
+        bail!("{} has no leader after {} s", self.described.name, READY_WITHIN.as_secs())
     }
 
     /// Returns whether `node` has applied everything that `leader` has.

@@ -82,7 +82,8 @@ pub(super) fn machine(directory: &Path) -> String {
     let memory = read("/proc/meminfo");
     let memory_kb =
         memory.split_whitespace().nth(1).and_then(|number| number.parse::<u64>().ok()).unwrap_or(0);
-    let (device, kind) = file_system(&read("/proc/self/mounts"), directory);
+    let mounts = read("/proc/self/mounts");
+    let (device, kind) = file_system(&mounts, directory);
     let machine = table::machine();
     let memory_gib = memory_kb >> 20;
     format!(
@@ -92,19 +93,15 @@ pub(super) fn machine(directory: &Path) -> String {
 }
 
 /// Returns the device and type of the file system that contains `directory`.
-fn file_system(mounts: &str, directory: &Path) -> (String, String) {
+fn file_system<'a>(mounts: &'a str, directory: &Path) -> (&'a str, &'a str) {
     let mut best = (0, "?", "?");
     for line in mounts.lines() {
-        let mut fields = line.split(' ');
-        let (Some(device), Some(point), Some(kind)) = (fields.next(), fields.next(), fields.next())
-        else {
-            continue;
-        };
+        let [device, point, kind, ..] = line.split(' ').collect::<Vec<_>>()[..] else { continue };
         if directory.starts_with(point) && point.len() >= best.0 {
             best = (point.len(), device, kind);
         }
     }
-    (best.1.to_owned(), best.2.to_owned())
+    (best.1, best.2)
 }
 
 #[cfg(test)]
@@ -146,7 +143,7 @@ mod tests {
         let kind = |path: &str| file_system(mounts, Path::new(path)).1;
         assert_eq!(
             (kind("/home/x"), kind("/tmp/x"), kind("/tmp/deep/x")),
-            ("ext4".into(), "tmpfs".into(), "xfs".into())
+            ("ext4", "tmpfs", "xfs")
         );
     }
 }

@@ -184,7 +184,7 @@ fn trials(files: &[&'static DefectFile], arguments: &Arguments) -> Result<Vec<Tr
     if trials.is_empty() {
         return Err(invalid(
             "--only",
-            "none of these defects has a simulated campaign. See --list".to_owned(),
+            "none of these defects has a simulated campaign. See --list",
         ));
     }
     Ok(trials)
@@ -220,10 +220,7 @@ fn run_on_real_nodes(trial: Trial, out: &Path) -> anyhow::Result<RunResult> {
 fn validate(arguments: &Arguments) -> Result<(), ConfigError> {
     let has_no_correct_run = arguments.no_correct_store || arguments.correct_store_runs == 0;
     if arguments.seeds == 0 && has_no_correct_run {
-        return Err(invalid(
-            "--seeds",
-            "there is nothing to run. Use --seeds 1 or more".to_owned(),
-        ));
+        return Err(invalid("--seeds", "there is nothing to run. Use --seeds 1 or more"));
     }
     let runs = arguments.seeds.max(arguments.correct_store_runs);
     if arguments.first_seed.checked_add(runs).is_none_or(|end| end > i64::MAX as u64) {
@@ -235,7 +232,7 @@ fn validate(arguments: &Arguments) -> Result<(), ConfigError> {
     if arguments.markdown.is_some() && (arguments.seeds == 0 || has_no_correct_run) {
         let problem = "the table needs runs with and without defects. Use --seeds 1 or more, and \
             remove --no-correct-store";
-        return Err(invalid("--markdown", problem.to_owned()));
+        return Err(invalid("--markdown", problem));
     }
     Ok(())
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use labrys_history::{EventKind, MicroOp, Operation, Value};
+use labrys_history::{MicroOp, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::{Map, MapCall, MapStep, meaning};
-use crate::builtin::inference::{self, Belief, Open};
+use crate::builtin::inference::{self, Belief};
 use crate::builtin::models::register_call::RegisterCall;
 use crate::builtin::models::register_initial::{self, TimedCall};
 use crate::linearizable::Linearizable;
@@ -62,7 +62,7 @@ fn first_reads(operations: &[Operation<'_>]) -> Value {
     for operation in operations {
         let began = operation.invoked_at();
         let ended = operation.completed_at().unwrap_or(u64::MAX);
-        if operation.completion().kind() == EventKind::Fail {
+        if operation.has_failed() {
             for step in MicroOp::all_in(operation.value()).filter(|step| step.f == "w") {
                 first_tried.entry((step.key.clone(), step.value.clone())).or_insert(began);
             }
@@ -96,20 +96,16 @@ fn first_reads(operations: &[Operation<'_>]) -> Value {
         }
     }
     initial.retain(|_, value| !value.is_nil());
-    if initial.is_empty() {
-        Value::Nil
-    } else {
-        Value::map(initial.into_iter().collect::<Vec<_>>())
-    }
+    if initial.is_empty() { Value::Nil } else { Value::Map(initial.into_iter().collect()) }
 }
 
 pub(super) fn open(operations: &[Operation<'_>]) -> Linearizable {
-    inference::open(prepared(operations), vec![Belief::Partial(Entries::new())])
+    inference::open(prepared(operations), Entries::new(), learn)
 }
 
 /// What is known about one key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Cell {
+enum Cell {
     Known(Value),
     /// The key held an unknown value, and has since seen these appends and failed comparisons.
     Unknown(Chain<RegisterCall>),
@@ -150,18 +146,12 @@ fn before(value: Value, call: &RegisterCall) -> Option<Value> {
     }
 }
 
-impl Open for Map {
-    type Partial = Entries<Value, Cell>;
+type Cells = Entries<Value, Cell>;
 
-    fn learn(
-        &self,
-        cells: &Self::Partial,
-        call: &MapCall,
-    ) -> Vec<Belief<Self::State, Self::Partial>> {
-        let after = call.iter().try_fold(cells.clone(), |cells, MapStep { key, action }| {
-            let cell = cells.get(key).unwrap_or(&Cell::Unknown(Chain::new())).after(action)?;
-            Some(cells.with(key.clone(), cell))
-        });
-        after.map(Belief::Partial).into_iter().collect()
-    }
+fn learn(cells: &Cells, call: &MapCall) -> Vec<Belief<Entries<Value, Value>, Cells>> {
+    let after = call.iter().try_fold(cells.clone(), |cells, MapStep { key, action }| {
+        let cell = cells.get(key).unwrap_or(&Cell::Unknown(Chain::new())).after(action)?;
+        Some(cells.with(key.clone(), cell))
+    });
+    after.map(Belief::Partial).into_iter().collect()
 }

@@ -1,10 +1,10 @@
 //! Interprets operations as calls on a map.
 
-use labrys_history::{Completion, MicroOp, Operation, Value};
+use labrys_history::{MicroOp, Operation, Value};
 
 use super::{MapCall, MapStep};
 use crate::builtin::declaration::Declaration;
-use crate::builtin::models::register::PRECONDITION_FAILED;
+use crate::builtin::models::register::cas_meaning;
 use crate::builtin::models::register_call::RegisterCall;
 use crate::builtin::models::shape::{self, NOT_FOUND};
 use crate::types::model::{Meaning, ModelError};
@@ -29,19 +29,7 @@ pub(super) fn stores_vector(operation: &Operation) -> bool {
 /// Returns the steps of a transaction: from its completion if it succeeded, and otherwise from its
 /// invocation.
 pub(super) fn steps<'h>(operation: &Operation<'h>) -> &'h [Value] {
-    let steps = match operation.completion() {
-        Completion::Ok { value, .. } => value,
-        _ => operation.value(),
-    };
-    steps.as_sequence().unwrap_or_default()
-}
-
-fn is_write(f: &Value) -> bool {
-    matches!(f.as_name(), Some("write" | "w"))
-}
-
-fn is_read(f: &Value) -> bool {
-    matches!(f.as_name(), Some("read" | "r"))
+    operation.result().unwrap_or(operation.value()).as_sequence().unwrap_or_default()
 }
 
 /// Returns the keys of an operation. A malformed operation has none; [`of`] reports it.
@@ -75,127 +63,75 @@ fn argument(operation: &Operation) -> Option<(Value, Value)> {
 }
 
 pub(super) fn of(
-    declaration: &Declaration,
+    model: &Declaration,
     operation: &Operation,
     has_vectors: bool,
 ) -> Result<Meaning<MapCall>, ModelError> {
-    let model = declaration.name;
-    let with_argument = || {
-        argument(operation).ok_or_else(|| {
-            shape::wrong_argument(model, operation, "a pair [key value], or a key of its own")
-        })
-    };
-    match operation.f() {
-        "get" | "read" => Ok(get(operation, has_vectors)),
+    let wrong = |expected| model.wrong_argument(operation, expected);
+    let with_argument =
+        || argument(operation).ok_or_else(|| wrong("a pair [key value], or a key of its own"));
+    let (key, meaning) = match operation.f() {
+        "get" | "read" | "delete" | "remove" if shape::failed_with(operation, NOT_FOUND) => {
+            (single_key(operation), Meaning::Completed(RegisterCall::Read(Value::Nil)))
+        }
+        "get" | "read" => {
+            let key = single_key(operation);
+            let meaning = get(operation, &key, has_vectors);
+            (key, meaning)
+        }
+        "delete" | "remove" => {
+            (single_key(operation), shape::of_update(operation, RegisterCall::Write(Value::Nil)))
+        }
         "put" | "write" => {
             let (key, value) = with_argument()?;
-            Ok(shape::of_update(
-                operation.completion(),
-                single_step(key, RegisterCall::Write(value)),
-            ))
+            (key, shape::of_update(operation, RegisterCall::Write(value)))
         }
         "append" => {
             let (key, value) = with_argument()?;
-            Ok(shape::of_update(
-                operation.completion(),
-                single_step(key, RegisterCall::Append(value)),
-            ))
+            (key, shape::of_update(operation, RegisterCall::Append(value)))
         }
-        "delete" | "remove" => Ok(delete(operation)),
         "cas" => {
             let (key, pair) = with_argument()?;
             let Some([expected, new]) = pair.as_sequence() else {
-                return Err(shape::wrong_argument(
-                    model,
-                    operation,
-                    "a key and a pair [expected new]",
-                ));
+                return Err(wrong("a key and a pair [expected new]"));
             };
-            Ok(cas(operation, key, expected, new))
+            (key, cas_meaning(operation, expected, new))
         }
-        "txn" => transaction(model, operation),
-        _ => Err(declaration.unknown_function(operation)),
-    }
-}
-
-fn single_step(key: Value, action: RegisterCall) -> MapCall {
-    vec![MapStep { key, action }]
-}
-
-fn get(operation: &Operation, has_vectors: bool) -> Meaning<MapCall> {
-    let key = single_key(operation);
-    let may_be_pair = operation.key().is_none() && !(has_vectors && *operation.value() == key);
-    let value = match operation.completion() {
-        Completion::Ok { value, .. } => match value.as_sequence() {
-            Some([same, value]) if may_be_pair && *same == key => value,
-            _ => value,
-        },
-        Completion::Fail { error, .. } if shape::is_text(error, NOT_FOUND) => &Value::Nil,
-        _ => return Meaning::Nothing,
+        "txn" => return transaction(model, operation),
+        _ => return Err(model.unknown_function(operation)),
     };
-    Meaning::Completed(single_step(key, RegisterCall::Read(value.clone())))
+    Ok(meaning.map(|action| vec![MapStep { key, action }]))
 }
 
-fn delete(operation: &Operation) -> Meaning<MapCall> {
-    let key = single_key(operation);
-    match operation.completion() {
-        Completion::Fail { error, .. } if shape::is_text(error, NOT_FOUND) => {
-            Meaning::Completed(single_step(key, RegisterCall::Read(Value::Nil)))
-        }
-        completion => {
-            shape::of_update(completion, single_step(key, RegisterCall::Write(Value::Nil)))
-        }
-    }
+fn get(operation: &Operation, key: &Value, has_vectors: bool) -> Meaning<RegisterCall> {
+    let may_be_pair = operation.key().is_none() && !(has_vectors && operation.value() == key);
+    shape::of_success(operation, |result| match result.as_sequence() {
+        Some([same, value]) if may_be_pair && same == key => RegisterCall::Read(value.clone()),
+        _ => RegisterCall::Read(result.clone()),
+    })
 }
 
-fn cas(operation: &Operation, key: Value, expected: &Value, new: &Value) -> Meaning<MapCall> {
-    let action = match operation.completion() {
-        Completion::Fail { error, .. } if shape::is_text(error, PRECONDITION_FAILED) => {
-            RegisterCall::CasUnequal(expected.clone())
-        }
-        Completion::Fail { error, .. } if shape::is_text(error, NOT_FOUND) => {
-            RegisterCall::Read(Value::Nil)
-        }
-        completion => {
-            return shape::of_update(
-                completion,
-                single_step(
-                    key,
-                    RegisterCall::Cas { expected: expected.clone(), new: new.clone() },
-                ),
-            );
-        }
-    };
-    Meaning::Completed(single_step(key, action))
-}
-
-fn transaction(model: &'static str, operation: &Operation) -> Result<Meaning<MapCall>, ModelError> {
+fn transaction(model: &Declaration, operation: &Operation) -> Result<Meaning<MapCall>, ModelError> {
     const EXPECTED: &str = "steps [[f key value] …] with f read, write or append";
-    let steps = match operation.completion() {
-        Completion::Ok { value, .. } => value,
-        Completion::Fail { .. } => return Ok(Meaning::Nothing),
-        Completion::Info { .. } => operation.value(),
-    };
-    let is_completed = matches!(operation.completion(), Completion::Ok { .. });
-    let wrong = || match operation.completion() {
-        Completion::Ok { value, .. } => shape::wrong_result(model, operation, EXPECTED, value),
-        _ => shape::wrong_argument(model, operation, EXPECTED),
+    if operation.has_failed() {
+        return Ok(Meaning::Nothing);
+    }
+    let result = operation.result();
+    let wrong = || match result {
+        Some(result) => model.wrong_result(operation, EXPECTED, result),
+        None => model.wrong_argument(operation, EXPECTED),
     };
     let mut call = MapCall::new();
-    for step in steps.as_sequence().ok_or_else(wrong)? {
+    for step in result.unwrap_or(operation.value()).as_sequence().ok_or_else(wrong)? {
         let Some([f, key, value]) = step.as_sequence() else { return Err(wrong()) };
         let action = match f.as_name() {
             Some("append") => RegisterCall::Append(value.clone()),
-            _ if is_write(f) => RegisterCall::Write(value.clone()),
-            _ if !is_read(f) => return Err(wrong()),
-            _ if !is_completed => continue,
-            _ => RegisterCall::Read(value.clone()),
+            Some("write" | "w") => RegisterCall::Write(value.clone()),
+            Some("read" | "r") if result.is_none() => continue,
+            Some("read" | "r") => RegisterCall::Read(value.clone()),
+            _ => return Err(wrong()),
         };
         call.push(MapStep { key: key.clone(), action });
     }
-    Ok(match (call.is_empty(), is_completed) {
-        (true, _) => Meaning::Nothing,
-        (false, true) => Meaning::Completed(call),
-        (false, false) => Meaning::Crashed(call),
-    })
+    Ok(if call.is_empty() { Meaning::Nothing } else { shape::of_update(operation, call) })
 }

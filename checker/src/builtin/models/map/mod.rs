@@ -86,7 +86,9 @@ pub(crate) static MULTI_REGISTER: Declaration = Declaration {
         VALUE of every key (default: nil)",
     detection: Detection::Never,
     property: Property::Linearizable {
-        start: |initial| Ok(Linearizable::new(Map::multi_register(initial))),
+        start: |initial| {
+            Ok(Linearizable::new(Map { declaration: &MULTI_REGISTER, ..Map::new(initial) }))
+        },
         levels: Levels::OfRegisters,
     },
     ..KV
@@ -135,18 +137,8 @@ impl Map {
         }
     }
 
-    /// Like [`Map::new`], but named `multi-register`.
-    #[must_use]
-    pub fn multi_register(initial: &Value) -> Map {
-        Map { declaration: &MULTI_REGISTER, ..Map::new(initial) }
-    }
-
-    fn initial_of(&self, key: &Value) -> &Value {
-        self.initial.get(key).unwrap_or(&self.default_value)
-    }
-
     fn value_of<'s>(&'s self, state: &'s Entries<Value, Value>, key: &Value) -> &'s Value {
-        state.get(key).unwrap_or_else(|| self.initial_of(key))
+        state.get(key).unwrap_or_else(|| self.initial_value(key))
     }
 
     fn with_value(
@@ -157,7 +149,7 @@ impl Map {
     ) -> Entries<Value, Value> {
         // A state stores only differences from the initial values, so that equal maps are equal
         // states.
-        if value == *self.initial_of(key) {
+        if value == *self.initial_value(key) {
             state.without(key)
         } else {
             state.with(key.clone(), value)
@@ -196,7 +188,7 @@ impl Model for Map {
     }
 
     fn prepared(&self, operations: &[Operation]) -> Option<Map> {
-        let parts = Parts::of(operations, |key| self.initial_of(key));
+        let parts = Parts::of(operations, |key| self.initial_value(key));
         Some(Map {
             parts,
             has_vectors: operations.iter().any(meaning::stores_vector),
@@ -230,13 +222,11 @@ impl Model for Map {
     /// Without appends, there are finitely many states: a key holds either its initial value or a
     /// value that was written.
     fn is_finite(&self) -> bool {
-        self.parts.are_finite()
+        self.parts.are_finite
     }
 
     fn class(&self) -> Option<Class> {
-        self.parts
-            .initial_of_registers()
-            .map(|initial| Class::Register { initial: initial.clone() })
+        self.parts.registers.clone().map(|initial| Class::Register { initial })
     }
 
     fn role<'c>(&self, call: &'c MapCall) -> Option<Role<'c>> {
@@ -267,7 +257,7 @@ impl Model for Map {
     }
 
     fn initial_value(&self, key: &Value) -> &Value {
-        self.initial_of(key)
+        self.initial.get(key).unwrap_or(&self.default_value)
     }
 
     fn describe_call(&self, call: &MapCall) -> String {

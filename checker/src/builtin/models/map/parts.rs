@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use labrys_history::{Operation, Value};
+use petgraph::unionfind::UnionFind;
 use rustc_hash::FxHashMap;
 
 use super::meaning;
@@ -21,8 +22,9 @@ pub(super) struct Parts {
     names: Option<Arc<FxHashMap<Value, Value>>>,
     /// The common initial value, if every partition is a single key and all start with the same
     /// value.
-    registers: Option<Value>,
-    has_append: bool,
+    pub registers: Option<Value>,
+    /// Whether the history is known to have no appends.
+    pub are_finite: bool,
 }
 
 impl Parts {
@@ -30,11 +32,7 @@ impl Parts {
         operations: &[Operation],
         initial_of: impl Fn(&Value) -> &'m Value,
     ) -> Parts {
-        let mut connected = UnionFind::default();
-        for operation in operations {
-            connected.connect(&meaning::keys(operation));
-        }
-        let names = connected.names();
+        let names = names(operations);
         let all_keys_independent = names.iter().all(|(key, name)| key == name);
         let mut initial = names.keys().map(&initial_of);
         let first = initial.next();
@@ -42,7 +40,7 @@ impl Parts {
         Parts {
             registers: if all_keys_independent && is_uniform { first.cloned() } else { None },
             names: Some(Arc::new(names)),
-            has_append: operations.iter().any(appends),
+            are_finite: !operations.iter().any(appends),
         }
     }
 
@@ -52,15 +50,6 @@ impl Parts {
         let part = first.and_then(|key| names.get(&key).cloned());
         let outer = if operation.f() == "txn" { operation.key() } else { None };
         shape::part_within(outer, part)
-    }
-
-    /// Returns the common initial value, if every partition is a register.
-    pub(super) fn initial_of_registers(&self) -> Option<&Value> {
-        self.registers.as_ref()
-    }
-
-    pub(super) fn are_finite(&self) -> bool {
-        self.names.is_some() && !self.has_append
     }
 }
 
@@ -74,55 +63,32 @@ fn appends(operation: &Operation) -> bool {
     }
 }
 
-/// Union-find over keys.
-#[derive(Default)]
-struct UnionFind {
-    positions: FxHashMap<Value, usize>,
-    parents: Vec<usize>,
-}
-
-impl UnionFind {
-    fn connect(&mut self, keys: &[Value]) {
+/// Returns the name of each key's partition: the key itself if it is alone, or else a vector of the
+/// keys.
+fn names(operations: &[Operation]) -> FxHashMap<Value, Value> {
+    let mut connected = UnionFind::<usize>::new_empty();
+    let mut positions = FxHashMap::default();
+    for operation in operations {
         let mut first = None;
-        for key in keys {
-            let next = self.parents.len();
-            let position = *self.positions.entry(key.clone()).or_insert(next);
-            if position == next {
-                self.parents.push(next);
+        for key in meaning::keys(operation) {
+            let position = *positions.entry(key).or_insert_with(|| connected.new_set());
+            connected.union(*first.get_or_insert(position), position);
+        }
+    }
+    let mut by_part: Vec<(usize, Value)> =
+        positions.into_iter().map(|(key, position)| (connected.find(position), key)).collect();
+    by_part.sort_unstable();
+    let mut names = FxHashMap::default();
+    for part in by_part.chunk_by(|a, b| a.0 == b.0) {
+        let keys = || part.iter().map(|(_, key)| key.clone());
+        let name = match part {
+            [(_, alone)] => alone.clone(),
+            [(_, least), ..] if part.len() > KEYS_IN_NAME => {
+                Value::vector([least.clone(), Value::Symbol("…".into())])
             }
-            let root = self.root(position);
-            let first = *first.get_or_insert(root);
-            self.parents[root] = self.root(first);
-        }
+            _ => Value::Vector(keys().collect()),
+        };
+        names.extend(keys().map(|key| (key, name.clone())));
     }
-
-    fn root(&mut self, mut position: usize) -> usize {
-        while self.parents[position] != position {
-            self.parents[position] = self.parents[self.parents[position]];
-            position = self.parents[position];
-        }
-        position
-    }
-
-    /// Returns the name of each key's partition: the key itself if it is alone, or else a vector of
-    /// the keys.
-    fn names(mut self) -> FxHashMap<Value, Value> {
-        let positions = std::mem::take(&mut self.positions);
-        let mut by_part: Vec<(usize, Value)> =
-            positions.into_iter().map(|(key, position)| (self.root(position), key)).collect();
-        by_part.sort_unstable();
-        let mut names = FxHashMap::default();
-        for part in by_part.chunk_by(|a, b| a.0 == b.0) {
-            let keys = || part.iter().map(|(_, key)| key.clone());
-            let name = match part {
-                [(_, alone)] => alone.clone(),
-                [(_, least), ..] if part.len() > KEYS_IN_NAME => {
-                    Value::vector(vec![least.clone(), Value::Symbol("…".into())])
-                }
-                _ => Value::vector(keys().collect::<Vec<_>>()),
-            };
-            names.extend(keys().map(|key| (key, name.clone())));
-        }
-        names
-    }
+    names
 }

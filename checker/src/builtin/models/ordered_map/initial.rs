@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use labrys_history::{EventKind, Operation, Value};
+use labrys_history::{Operation, Value};
 
 use super::{Keys, OrderedMap, OrderedStep, Store};
-use crate::builtin::inference::{self, Belief, Open};
+use crate::builtin::inference::{self, Belief};
 use crate::linearizable::Linearizable;
 use crate::support::persistent::Entries;
 use crate::types::initial::{Candidates, never_observed};
@@ -28,7 +28,9 @@ pub(super) fn candidates(operations: &[Operation<'_>]) -> Candidates {
     for operation in operations {
         let began = operation.invoked_at();
         let ended = operation.completed_at();
-        if let (Some(key), EventKind::Fail) = (operation.key(), operation.completion().kind()) {
+        if operation.has_failed()
+            && let Some(key) = operation.key()
+        {
             puts.entry(key.clone()).or_default().push((operation.value().clone(), began, None));
         }
         let Some((is_completed, steps)) = map.meaning(operation).ok().and_then(Meaning::call)
@@ -86,7 +88,7 @@ pub(super) fn candidates(operations: &[Operation<'_>]) -> Candidates {
 
 pub(super) fn open(operations: &[Operation<'_>]) -> Linearizable {
     let nothing = Knowledge { cells: Entries::new(), regions: Vec::new() };
-    inference::open(prepared(operations), vec![Belief::Partial(nothing)])
+    inference::open(prepared(operations), nothing, |knowledge, call| learn(knowledge, call))
 }
 
 /// What is known about one key.
@@ -133,7 +135,7 @@ impl Region {
 
 /// What the steps so far have done to an unknown map, and revealed about it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Knowledge {
+struct Knowledge {
     cells: Entries<Value, Cell>,
     /// The regions in which all keys without a cell are absent.
     regions: Vec<Region>,
@@ -149,13 +151,11 @@ impl Knowledge {
     fn present(&self, region: &Region) -> Vec<Value> {
         let is_present = |cell: &Cell| *cell != Cell::Absent;
         if let Keys::One(key) = &region.keys {
-            return self
-                .cells
-                .get(key)
-                .is_some_and(is_present)
-                .then(|| key.clone())
-                .into_iter()
-                .collect();
+            return if self.cells.get(key).is_some_and(is_present) {
+                vec![key.clone()]
+            } else {
+                Vec::new()
+            };
         }
         let cells =
             self.cells.iter().filter(|(key, cell)| is_present(cell) && region.contains(key));
@@ -239,14 +239,7 @@ impl Knowledge {
     }
 }
 
-impl Open for OrderedMap {
-    type Partial = Knowledge;
-
-    fn learn(&self, knowledge: &Knowledge, call: &Self::Call) -> Vec<Belief<Store, Knowledge>> {
-        call.iter()
-            .try_fold(knowledge.clone(), Knowledge::after)
-            .map(Belief::Partial)
-            .into_iter()
-            .collect()
-    }
+fn learn(knowledge: &Knowledge, call: &[OrderedStep]) -> Vec<Belief<Store, Knowledge>> {
+    let after = call.iter().try_fold(knowledge.clone(), Knowledge::after);
+    after.map(Belief::Partial).into_iter().collect()
 }

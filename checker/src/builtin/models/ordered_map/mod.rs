@@ -20,7 +20,7 @@ mod initial;
 
 use std::collections::BTreeSet;
 
-use labrys_history::{Completion, Operation, Value};
+use labrys_history::{Operation, Value};
 
 use super::ModelChoiceError;
 use super::map::KV;
@@ -140,18 +140,12 @@ impl Keys {
         let is_list = operation.f() == "list";
         let key = operation.key().cloned();
         let wrong = |expected| {
-            shape::wrong_field(
-                ORDERED_KV.name,
-                operation,
-                expected,
-                key.as_ref().unwrap_or(&Value::Nil),
-            )
+            ORDERED_KV.wrong_field(operation, expected, key.as_ref().unwrap_or(&Value::Nil))
         };
-        let is_prefix = shape::flag(ORDERED_KV.name, operation, "prefix")?;
+        let is_prefix = shape::flag(&ORDERED_KV, operation, "prefix")?;
         if let Some(end) = field(operation, "range_end") {
             if is_prefix {
-                return Err(shape::wrong_field(
-                    ORDERED_KV.name,
+                return Err(ORDERED_KV.wrong_field(
                     operation,
                     "no `range_end` beside `prefix`",
                     end,
@@ -311,10 +305,8 @@ impl OrderedMap {
     pub fn with_initial(initial: &Value) -> Result<OrderedMap, ModelChoiceError> {
         let initial = match initial {
             Value::Nil => Entries::new(),
-            Value::Map(entries) => {
-                entries.iter().map(|(key, value)| (key.clone(), value.clone())).collect()
-            }
-            other => return Err(shape::wrong_initial(ORDERED_KV.name, "a map", other)),
+            Value::Map(entries) => entries.iter().cloned().collect(),
+            other => return Err(ORDERED_KV.wrong_initial("a map", other)),
         };
         Ok(OrderedMap { initial, is_partitioned: false })
     }
@@ -327,9 +319,8 @@ fn read(operation: &Operation, result: &Value) -> Result<OrderedStep, ModelError
     }
     let limit = match field(operation, "limit") {
         None | Some(Value::Int(0)) => usize::MAX,
-        Some(limit) => count(limit).ok_or_else(|| {
-            shape::wrong_field(ORDERED_KV.name, operation, "a count as its limit", limit)
-        })?,
+        Some(limit) => count(limit)
+            .ok_or_else(|| ORDERED_KV.wrong_field(operation, "a count as its limit", limit))?,
     };
     let entry = |item: &Value| match (operation.f(), item.as_sequence()) {
         ("list", _) => Some((item.clone(), None)),
@@ -345,14 +336,8 @@ fn read(operation: &Operation, result: &Value) -> Result<OrderedStep, ModelError
     if let (Value::Map(_) | Value::Set(_), Some(unordered)) = (result, &mut found) {
         unordered.sort_unstable();
     }
-    let wrong = || {
-        shape::wrong_result(
-            ORDERED_KV.name,
-            operation,
-            "[[key value] …], or for `list` the keys",
-            result,
-        )
-    };
+    let wrong =
+        || ORDERED_KV.wrong_result(operation, "[[key value] …], or for `list` the keys", result);
     Ok(OrderedStep::Read(keys, limit, found.ok_or_else(wrong)?))
 }
 
@@ -361,52 +346,42 @@ fn count(value: &Value) -> Option<usize> {
 }
 
 fn delete(operation: &Operation) -> Result<OrderedStep, ModelError> {
-    let (least, most) = match operation.completion() {
-        Completion::Ok { value: Value::Bool(true), .. } => (1, usize::MAX),
-        Completion::Ok { value: Value::Bool(false), .. } => (0, 0),
-        Completion::Ok { value, .. } => match count(value) {
+    let (least, most) = match operation.result() {
+        None => (0, usize::MAX),
+        Some(Value::Bool(true)) => (1, usize::MAX),
+        Some(Value::Bool(false)) => (0, 0),
+        Some(value) => match count(value) {
             Some(count) => (count, count),
             None if value.is_nil() || value == operation.value() => (0, usize::MAX),
             None => {
-                return Err(shape::wrong_result(
-                    ORDERED_KV.name,
-                    operation,
-                    "a count, true or false",
-                    value,
-                ));
+                return Err(ORDERED_KV.wrong_result(operation, "a count, true or false", value));
             }
         },
-        _ => (0, usize::MAX),
     };
     Ok(OrderedStep::Delete(Keys::of(operation)?, least, most))
 }
 
 fn batch(operation: &Operation) -> Result<Vec<OrderedStep>, ModelError> {
     const EXPECTED: &str = "steps [[f key value] …] with f put, delete or get";
-    let wrong = || shape::wrong_argument(ORDERED_KV.name, operation, EXPECTED);
+    let wrong = || ORDERED_KV.wrong_argument(operation, EXPECTED);
     if let Some(key) = operation.key().filter(|key| key.as_text() != Some("")) {
-        return Err(shape::wrong_field(ORDERED_KV.name, operation, "keys only in its steps", key));
+        return Err(ORDERED_KV.wrong_field(operation, "keys only in its steps", key));
     }
     let mut steps = Vec::new();
     for (position, step) in operation.value().as_sequence().ok_or_else(wrong)?.iter().enumerate() {
         let Some([f, key, rest @ ..]) = step.as_sequence() else { return Err(wrong()) };
-        match (f.as_name(), rest, operation.completion()) {
+        match (f.as_name(), rest, operation.result()) {
             (Some("put"), [value], _) => steps.push(OrderedStep::Put(key.clone(), value.clone())),
             (Some("delete"), [] | [Value::Nil], _) => {
                 steps.push(OrderedStep::Put(key.clone(), Value::Nil))
             }
-            (Some("get"), _, Completion::Ok { value: result, .. }) => {
+            (Some("get"), _, Some(result)) => {
                 match result.as_sequence().and_then(|steps| steps.get(position)?.as_sequence()) {
                     Some([_, same, value]) if same == key => {
                         steps.push(OrderedStep::get(key, value))
                     }
                     _ => {
-                        return Err(shape::wrong_result(
-                            ORDERED_KV.name,
-                            operation,
-                            "the same steps",
-                            result,
-                        ));
+                        return Err(ORDERED_KV.wrong_result(operation, "the same steps", result));
                     }
                 }
             }
@@ -441,29 +416,24 @@ impl Model for OrderedMap {
     }
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<Self::Call>, ModelError> {
-        let steps = match (operation.f(), operation.completion()) {
-            ("get" | "read" | "list" | "delete", Completion::Fail { error, .. })
-                if shape::is_text(error, "not-found") =>
+        let steps = match (operation.f(), operation.result()) {
+            ("get" | "read" | "list" | "delete", _)
+                if shape::failed_with(operation, shape::NOT_FOUND) =>
             {
-                return Ok(Meaning::Completed(vec![OrderedStep::Read(
-                    Keys::of(operation)?,
-                    usize::MAX,
-                    Vec::new(),
-                )]));
+                let nothing = OrderedStep::Read(Keys::of(operation)?, usize::MAX, Vec::new());
+                return Ok(Meaning::Completed(vec![nothing]));
             }
-            ("get" | "read" | "list", Completion::Ok { value, .. }) => {
-                vec![read(operation, value)?]
-            }
+            ("get" | "read" | "list", Some(result)) => vec![read(operation, result)?],
             ("get" | "read" | "list", _) => return Ok(Meaning::Nothing),
             ("put" | "write", _) => match Keys::of(operation)? {
                 Keys::One(key) => vec![OrderedStep::Put(key, operation.value().clone())],
-                _ => return Err(shape::wrong_argument(ORDERED_KV.name, operation, "a single key")),
+                _ => return Err(ORDERED_KV.wrong_argument(operation, "a single key")),
             },
             ("delete", _) => vec![delete(operation)?],
             ("batch", _) => batch(operation)?,
             _ => return Err(ORDERED_KV.unknown_function(operation)),
         };
-        Ok(shape::of_update(operation.completion(), steps))
+        Ok(shape::of_update(operation, steps))
     }
 
     fn step(&self, store: &Store, call: &Self::Call) -> Option<Store> {

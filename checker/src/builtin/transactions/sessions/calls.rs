@@ -7,7 +7,7 @@ use super::super::accesses::{Accesses, Read};
 use super::super::explain::Describe;
 use super::super::history::{INITIAL, NONE, end_of, initial_value, sessions_of};
 use crate::builtin::declaration::{Declaration, Keys};
-use crate::builtin::models::{Map, MapStep, Register, RegisterCall, wrong_argument};
+use crate::builtin::models::{Map, MapStep, Register, RegisterCall};
 use crate::types::initial::Initial;
 use crate::types::model::{Model, ModelError};
 use crate::types::verdict::InvolvedTransaction;
@@ -69,11 +69,8 @@ impl<'h> Calls<'h> {
                 RegisterCall::Cas { expected, new } => (Some(expected), Some(new)),
                 RegisterCall::CasUnequal(_) => (found_instead(operation), None),
                 RegisterCall::Append(_) => {
-                    return Err(wrong_argument(
-                        model.name,
-                        operation,
-                        "a read, a write or a cas of a whole value",
-                    ));
+                    let expected = "a read, a write or a cas of a whole value";
+                    return Err(model.wrong_argument(operation, expected));
                 }
             };
             let key = *key_numbers.entry(step.key).or_insert_with_key(|key| {
@@ -85,7 +82,7 @@ impl<'h> Calls<'h> {
                 let twice = |before: &str| {
                     let expected =
                         format!("each value written only once, and not {value}, which {before}");
-                    wrong_argument(model.name, operation, &expected)
+                    model.wrong_argument(operation, &expected)
                 };
                 if *value == initial_values[key as usize] {
                     return Err(twice("was the initial value"));
@@ -97,7 +94,7 @@ impl<'h> Calls<'h> {
             }
             calls.calls.push(Some(Call { key, is_known, read, written, source: NONE }));
         }
-        let is_initial_known = matches!(initial, Initial::Value(_) | Initial::ByKey(_));
+        let is_initial_known = *initial != Initial::Unknown;
         calls.find_sources(&writers, is_initial_known.then_some(initial_values));
         Ok(calls)
     }
@@ -162,11 +159,6 @@ impl<'h> Calls<'h> {
         })
     }
 
-    /// Returns the index of an operation's invocation.
-    pub fn index(&self, operation: u32) -> u64 {
-        self.operations[operation as usize].invoke_index()
-    }
-
     /// Returns each operation's completion time; see [`end_of`].
     pub fn ends(&self) -> Vec<u64> {
         self.operations.iter().map(end_of).collect()
@@ -200,8 +192,7 @@ impl<'h> Calls<'h> {
         for ((session, call), took_effect) in
             sessions.into_iter().zip(&self.calls).zip(self.took_effect())
         {
-            let call = if took_effect { call.as_ref() } else { None };
-            let Some(call) = call else {
+            let (Some(call), true) = (call, took_effect) else {
                 accesses.push(session, false, &[], &[]);
                 continue;
             };
@@ -247,10 +238,7 @@ fn meanings(
     initial: &Initial,
     operations: &[Operation<'_>],
 ) -> Result<Vec<SessionCall>, ModelError> {
-    let held = match initial {
-        Initial::Value(value) => value.clone(),
-        Initial::ByKey(_) | Initial::Unknown => Value::Nil,
-    };
+    let held = initial.of(None);
     if model.keys == Keys::Independent {
         let register = Register::with_cas(held);
         let step = |operation: &Operation<'_>| -> Result<SessionCall, ModelError> {
@@ -266,7 +254,7 @@ fn meanings(
         let Some((is_known, mut steps)) = map.meaning(operation)?.call() else { return Ok(None) };
         match (steps.pop(), steps.is_empty()) {
             (Some(step), true) => Ok(Some((is_known, step))),
-            _ => Err(wrong_argument(model.name, operation, "a single read, write or cas")),
+            _ => Err(model.wrong_argument(operation, "a single read, write or cas")),
         }
     };
     operations.iter().map(step).collect()
@@ -305,7 +293,8 @@ impl Describe for Calls<'_> {
         &self.keys[key as usize]
     }
 
-    fn value(&self, operation: u32, _: u32) -> Option<&Value> {
-        self.calls[operation as usize].as_ref()?.written.as_ref()
+    fn value(&self, operation: u32, _: u32) -> &Value {
+        let call = self.calls[operation as usize].as_ref();
+        call.and_then(|call| call.written.as_ref()).unwrap_or(&Value::Nil)
     }
 }

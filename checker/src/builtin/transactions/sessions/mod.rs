@@ -21,7 +21,7 @@ use labrys_sort::SharedSort as _;
 
 use super::accesses::Accesses;
 use super::contradiction::{self, Contradiction, Orders};
-use super::explain;
+use super::explain::{self, Describe};
 use super::seen;
 use super::sequence;
 use crate::builtin::declaration::Declaration;
@@ -93,10 +93,9 @@ impl Sessions {
                 sequential_violation(calls, accesses, meter)
             } else {
                 contradiction_of(guarantee, accesses, meter).map(|found| {
-                    let evidence = |found: Contradiction| {
-                        found.evidence(accesses, guarantee.kept(), guarantee.name(), calls)
-                    };
-                    found.map(evidence).map(Evidence::Anomaly)
+                    let anomaly =
+                        found?.evidence(accesses, guarantee.kept(), guarantee.name(), calls);
+                    Some(Evidence::Anomaly(anomaly))
                 })
             };
             match decided {
@@ -159,10 +158,10 @@ impl Results {
     }
 
     /// Returns the strongest guarantees that hold.
-    fn strongest(&self) -> Vec<&'static str> {
+    fn strongest(&self) -> Vec<String> {
         let is_included =
             |one: &Guarantee| self.holding.iter().any(|other| other != one && other.implies(*one));
-        self.holding.iter().filter(|one| !is_included(one)).map(|one| one.name()).collect()
+        self.holding.iter().filter(|one| !is_included(one)).map(Guarantee::to_string).collect()
     }
 
     /// Returns the weakest violated guarantees, with their evidence.
@@ -176,8 +175,7 @@ impl Results {
     /// Returns the verdict on `required`.
     fn verdict(&self, required: Guarantee, any_read_saw_a_write: bool) -> CheckVerdict {
         let mut weakest = self.weakest();
-        let strongest = self.strongest();
-        let names: Vec<&str> = weakest.iter().map(|(guarantee, _)| guarantee.name()).collect();
+        let violated = weakest.iter().map(|(guarantee, _)| guarantee.to_string()).collect();
         // The shortest proof leads.
         weakest.shared_sort_by_key(|(_, evidence)| evidence.statement().map(|(_, all)| all.len()));
         let leading = weakest.iter().find(|(guarantee, _)| required.implies(*guarantee));
@@ -196,10 +194,9 @@ impl Results {
         };
         let levels = Some(LevelsVerdict {
             requested: required.name().to_owned(),
-            violated: names.into_iter().map(str::to_owned).collect(),
-            satisfied: strongest.into_iter().map(str::to_owned).collect(),
-            not_ruled_out: Vec::new(),
-            unordered_values: 0,
+            violated,
+            satisfied: self.strongest(),
+            ..LevelsVerdict::default()
         });
         let mut evidence = Vec::new();
         for (guarantee, mut found) in weakest.into_iter().cloned() {

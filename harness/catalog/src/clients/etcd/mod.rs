@@ -21,7 +21,7 @@ use labrys_history::Value;
 use labrys_workloads::register::RegisterOp;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 
 use crate::clients::registers::{CONNECT_TIMEOUT, RegisterProtocol, Response, decode};
@@ -32,12 +32,16 @@ pub use client::Client;
 /// The name of the protocol.
 pub const NAME: &str = "etcd";
 
-/// Opens a channel to the node at `address`, optionally from the local address `from`.
-pub async fn connect(address: &str, from: Option<IpAddr>) -> Result<Channel, String> {
+/// Connects to the node at `address`, optionally from the local address `from`.
+async fn connect(address: &str, from: Option<IpAddr>) -> Result<Client, String> {
     let endpoint =
         Endpoint::from_shared(format!("http://{address}")).map_err(|error| error.to_string())?;
     let endpoint = endpoint.tcp_nodelay(true).connect_timeout(CONNECT_TIMEOUT).local_address(from);
-    endpoint.connect().await.map_err(|error| format!("{address}: {}", with_cause(&error)))
+    endpoint
+        .connect()
+        .await
+        .map(Client::new)
+        .map_err(|error| format!("{address}: {}", with_cause(&error)))
 }
 
 fn with_cause(error: &dyn std::error::Error) -> String {
@@ -70,7 +74,7 @@ impl RegisterProtocol for Etcd {
     type Connection = Client;
 
     async fn connect(&self, address: &str) -> Result<Client, String> {
-        connect(address, None).await.map(Client::new)
+        connect(address, None).await
     }
 
     async fn perform(
@@ -163,7 +167,7 @@ impl Source {
         let failed = |status: Status| format!("{}: {}", self.address, status.message());
         let client = match &mut self.client {
             Some(client) => client,
-            none => none.insert(Client::new(connect(&self.address, self.from).await?)),
+            none => none.insert(connect(&self.address, self.from).await?),
         };
         let status = client.status().await.map_err(failed)?;
         let header = status.header.unwrap_or_default();

@@ -37,7 +37,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -49,6 +49,7 @@ use labrys_store::client::{ClientError, ClientOptions, StoreClient, Success, Wri
 use labrys_store::machine::{
     Done, Found, LeaseId, Operation, Query, Reading, Record, Step, StepProblem, StepResult,
 };
+use labrys_testbed::process::lock;
 use labrys_workloads::additions::{Addition, DEQUEUE};
 use labrys_workloads::bank::BankOp;
 use labrys_workloads::client::error;
@@ -90,7 +91,7 @@ impl Sessions {
     }
 
     fn next_session(&self, process: u64) -> u128 {
-        let mut openings = self.openings.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut openings = lock(&self.openings);
         let opening = openings.entry(process).or_insert(0);
         let session =
             session_of(self.endpoints.seed.fork("labrys-store-sessions"), process, *opening);
@@ -183,6 +184,13 @@ pub enum Next {
     Watch(PendingWatch),
     /// The operation has completed.
     Done(Outcome),
+}
+
+impl Next {
+    /// Completes an operation that had no effect as `fail`, with the error `reason`.
+    pub(super) fn fail(reason: &str) -> Next {
+        Next::Done(Outcome::Fail { error: Value::keyword(reason) })
+    }
 }
 
 /// An in-flight operation as a sequence of requests. Real and simulated clients share it, and
@@ -296,7 +304,7 @@ fn dequeue(op: &Op, replies: &[Success]) -> Next {
             Next::Send(Request::Write(Operation::compare_and_set(key_of(op), Some(list), rest)))
         }
         Some(Success::Written(Written { done: Done::Transaction { held: false, .. }, .. })) => {
-            Next::Done(Outcome::Fail { error: Value::keyword("conflict") })
+            Next::fail("conflict")
         }
         Some(_) => Next::Done(Outcome::Ok(first)),
     }

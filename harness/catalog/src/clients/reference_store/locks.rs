@@ -15,7 +15,6 @@ use super::client::{Next, encode, key_of};
 pub(super) fn next(op: &Op, lock_op: LockOp, replies: &[Success]) -> Next {
     let name = key_of(op);
     let send = |operation| Next::Send(Request::Write(operation));
-    let fail = |error: &str| Next::Done(Outcome::Fail { error: Value::keyword(error) });
     let replies = replies.iter().filter_map(|reply| match reply {
         Success::Written(written) => Some(&written.done),
         _ => None,
@@ -29,10 +28,10 @@ pub(super) fn next(op: &Op, lock_op: LockOp, replies: &[Success]) -> Next {
         (LockOp::Acquire { .. }, [_, Done::LockAcquired { token }]) => {
             Next::Done(Outcome::Ok(Value::Int(token.0.cast_signed())))
         }
-        (LockOp::Acquire { .. }, [_, Done::LockBusy { .. }]) => fail(HELD),
+        (LockOp::Acquire { .. }, [_, Done::LockBusy { .. }]) => Next::fail(HELD),
         // The lease has already expired.
-        (LockOp::Acquire { .. }, [_, _]) => fail(LEASE_UNKNOWN),
-        (LockOp::Acquire { .. }, _) => fail("too-many-leases"),
+        (LockOp::Acquire { .. }, [_, _]) => Next::fail(LEASE_UNKNOWN),
+        (LockOp::Acquire { .. }, _) => Next::fail("too-many-leases"),
         (LockOp::Write { token, value }, []) => match encode(&value) {
             Ok(value) => {
                 let conditions =
@@ -52,7 +51,7 @@ pub(super) fn next(op: &Op, lock_op: LockOp, replies: &[Success]) -> Next {
         (_, [Done::Transaction { held: true, .. } | Done::LockReleased]) => {
             Next::Done(Outcome::Ok(op.value.clone()))
         }
-        _ => fail(NOT_HOLDER),
+        _ => Next::fail(NOT_HOLDER),
     }
 }
 

@@ -26,6 +26,7 @@ use labrys_store::exit::Exit;
 use labrys_store::options::Arguments;
 use labrys_store::server::failpoints::{Action, Point};
 use labrys_workloads::ClientFactory;
+use memchr::memmem;
 use serde::Deserialize;
 
 use crate::clients::{ClusterSettings, Endpoints, NodeClock, NodeStatus, Protocol, StatusSource};
@@ -130,8 +131,8 @@ pub(crate) fn check_defects_for_other_api(config: &TestConfig) -> Result<(), Con
 
 /// Rejects unknown flags and flags that the harness sets.
 fn check_flags(flags: &[String]) -> Result<(), ConfigError> {
-    let names = flags.iter().filter_map(|flag| flag.trim_start_matches("--").split('=').next());
-    if let Some(name) = { names }.find(|name| HARNESS_FLAGS.contains(name)) {
+    let mut names = flags.iter().filter_map(|flag| flag.trim_start_matches("--").split('=').next());
+    if let Some(name) = names.find(|name| HARNESS_FLAGS.contains(name)) {
         return Err(invalid("--option", format!("`{name}` is set by labrys test itself")));
     }
     // A call to the parser costs the same for one flag as for all. Parse them together first, and
@@ -140,16 +141,15 @@ fn check_flags(flags: &[String]) -> Result<(), ConfigError> {
     if Arguments::try_parse_from(all).is_ok() {
         return Ok(());
     }
-    flags.iter().try_for_each(|flag| check_flag(flag))
-}
-
-fn check_flag(flag: &str) -> Result<(), ConfigError> {
-    let parsed = Arguments::try_parse_from([NAME, flag]);
-    parsed.map(drop).map_err(|error| {
-        let text = error.to_string();
-        let first = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
-        invalid("--option", format!("{first} (labrys-store --help lists its flags)"))
-    })
+    for flag in flags {
+        if let Err(error) = Arguments::try_parse_from([NAME, flag.as_str()]) {
+            let text = error.to_string();
+            let first = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
+            let problem = format!("{first} (labrys-store --help lists its flags)");
+            return Err(invalid("--option", problem));
+        }
+    }
+    Ok(())
 }
 
 /// Rejects scheduled failpoints whose name or action the store does not know.
@@ -230,7 +230,23 @@ impl Protocol for ReferenceStore {
     }
 
     fn scan_log(&self, node: &str, log: &[u8]) -> Vec<Observation> {
-        scan_log(node, log)
+        // This filter is cheap, so that most lines need not be parsed as JSON.
+        let is_relevant = |line: &&[u8]| {
+            memmem::find(line, b"\"leader\"").is_some()
+                || memmem::find(line, b"\"invariant_broken\"").is_some()
+        };
+        let lines = log.split(|byte| *byte == b'\n').filter(is_relevant);
+        let node = || node.to_owned();
+        let observation = |line| match line {
+            Line::Leader { term } => Observation::Leader { node: node(), term },
+            Line::InvariantBroken { what } => {
+                Observation::Invariant { name: None, node: node(), what, line: None, age_ms: None }
+            }
+        };
+        lines
+            .filter_map(|line| serde_json::from_slice::<Line>(line).ok())
+            .map(observation)
+            .collect()
     }
 }
 
@@ -275,30 +291,6 @@ enum Line {
     InvariantBroken { what: String },
 }
 
-/// Extracts leadership and invariant-violation events from the log of `node`, in order. O(length of
-/// the log).
-fn scan_log(node: &str, log: &[u8]) -> Vec<Observation> {
-    let lines = log.split(|byte| *byte == b'\n');
-    let is_relevant =
-        |line: &&[u8]| contains(line, b"\"leader\"") || contains(line, b"\"invariant_broken\"");
-    let parsed =
-        lines.filter(is_relevant).filter_map(|line| serde_json::from_slice::<Line>(line).ok());
-    let node = || node.to_owned();
-    let observation = |line| match line {
-        Line::Leader { term } => Observation::Leader { node: node(), term },
-        Line::InvariantBroken { what } => {
-            Observation::Invariant { name: None, node: node(), what, line: None, age_ms: None }
-        }
-    };
-    parsed.map(observation).collect()
-}
-
-/// Returns whether `line` contains `part`. Used as a cheap filter, so that most lines need not be
-/// parsed as JSON.
-fn contains(line: &[u8], part: &[u8]) -> bool {
-    line.windows(part.len()).any(|window| window == part)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -317,7 +309,7 @@ mod tests {
                    {\"event\":\"invariant_broken\",\"node\":2,\"what\":\"two \
                    \\\"leaders\\\"\",\"fatal\":false}\n\
                    {\"event\":\"leader\",\"te";
-        let found = scan_log("n2", log.as_bytes());
+        let found = ReferenceStore.scan_log("n2", log.as_bytes());
         let node = || "n2".to_owned();
         assert_eq!(
             found,

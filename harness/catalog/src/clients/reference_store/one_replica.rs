@@ -34,7 +34,7 @@ impl Store {
         let write_id =
             WriteId { session: SessionId(u128::from(index.0)), sequence: 1, established: false };
         let body = Body::Client(Command { write_id, operation });
-        let command = Stamped { time_ms: 0, body }.encode().expect("a command");
+        let command = Stamped { time_ms: 0, body }.encode();
         let entry = Entry { index, term: Term(1), payload: Payload::Command(command) };
         match self.machine.apply(&entry) {
             Some(Applied::Done(written)) => Success::Written(written),

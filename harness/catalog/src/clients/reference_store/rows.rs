@@ -3,7 +3,6 @@
 //! serializability a concurrent insertion is a conflict. Snapshot isolation allows both.
 
 use bytes::Bytes;
-use labrys_history::Value;
 use labrys_store::client::logic::Request;
 use labrys_store::client::{Success, Written};
 use labrys_store::machine::{
@@ -18,7 +17,6 @@ use super::transactions::TransactionMode;
 /// Returns the next step of inserting `row`, given the store's replies so far. The store has no
 /// single command for this, so every client uses an interactive transaction.
 pub(super) fn next(op: &Op, row: i64, transactions: TransactionMode, replies: &[Success]) -> Next {
-    let fail = |error: &str| Next::Done(Outcome::Fail { error: Value::keyword(error) });
     let key = String::from_utf8_lossy(&key_of(op)).into_owned();
     // `0` follows `/` in ASCII, so this range holds exactly the keys with the prefix `KEY/`.
     let range = RangeQuery {
@@ -41,16 +39,17 @@ pub(super) fn next(op: &Op, row: i64, transactions: TransactionMode, replies: &[
             let commit = Commit { snapshot: *revision, isolation, reads, writes };
             Next::Send(Request::Write(Operation::Commit(commit)))
         }
-        [_] => fail(NOT_EMPTY),
+        [_] => Next::fail(NOT_EMPTY),
         [_, Success::Written(Written { done: Done::Committed, .. }), ..] => {
             Next::Done(Outcome::Ok(op.value.clone()))
         }
-        _ => fail("conflict"),
+        _ => Next::fail("conflict"),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use labrys_history::Value;
     use labrys_raft::{Defect, Defects};
 
     use super::super::Execution;

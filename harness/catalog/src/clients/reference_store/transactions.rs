@@ -104,7 +104,7 @@ pub(super) fn next(
     transactions: TransactionMode,
     replies: &[Success],
 ) -> Next {
-    let accesses = match steps.iter().map(Access::of).collect::<Result<Vec<Access>, Outcome>>() {
+    let accesses = match steps.iter().map(Access::of).collect::<Result<Vec<_>, _>>() {
         Ok(accesses) => accesses,
         Err(unsent) => return Next::Done(unsent),
     };
@@ -131,11 +131,6 @@ fn send<T>(request: Request) -> ControlFlow<Next, T> {
     ControlFlow::Break(Next::Send(request))
 }
 
-/// Completes a transaction that had no effect as `fail`, with the error `reason`.
-fn refused<T>(reason: &str) -> ControlFlow<Next, T> {
-    ControlFlow::Break(Next::Done(Outcome::Fail { error: Value::keyword(reason) }))
-}
-
 fn one_shot(accesses: Vec<Access>, replies: &[Success]) -> ControlFlow<Next, Vec<Value>> {
     let Some(reply) = replies.first() else {
         let then = accesses.into_iter().map(Access::into_step).collect();
@@ -145,7 +140,7 @@ fn one_shot(accesses: Vec<Access>, replies: &[Success]) -> ControlFlow<Next, Vec
         })));
     };
     let Success::Written(Written { done: Done::Transaction { results, .. }, .. }) = reply else {
-        return refused("aborted");
+        return ControlFlow::Break(Next::fail("aborted"));
     };
     let read = |result: &StepResult| match result {
         StepResult::Value(record) => Some(decode_record(record.as_ref())),
@@ -174,7 +169,7 @@ fn interactive(
                 Some(Success::Read(Reading { found: Found::Value(record), .. })) => {
                     record.as_ref().map(|record| record.value.clone())
                 }
-                Some(_) => return refused("snapshot-lost"),
+                Some(_) => return ControlFlow::Break(Next::fail("snapshot-lost")),
             };
             values.insert(key.clone(), value);
         }
@@ -205,7 +200,7 @@ fn interactive(
         Some(Success::Written(Written { done: Done::Committed, .. })) => {
             ControlFlow::Continue(seen)
         }
-        Some(_) => refused("conflict"),
+        Some(_) => ControlFlow::Break(Next::fail("conflict")),
     }
 }
 

@@ -161,12 +161,10 @@ impl SkippedFaults {
 
     /// Returns the observation that a fault was not injected.
     pub fn describe(fault: &Scheduled) -> Observation {
-        let waited_for = fault
-            .trigger
-            .as_ref()
-            .map_or("the workload to work, or earlier faults to end".to_owned(), |trigger| {
-                trigger.to_string()
-            });
+        let waited_for = fault.trigger.as_ref().map_or(
+            "the workload to work, or earlier faults to end".to_owned(),
+            Trigger::to_string,
+        );
         Observation::FaultNotInjected {
             fault: fault.id,
             kind: fault.fault.family().to_string(),
@@ -178,8 +176,7 @@ impl SkippedFaults {
 impl PlannedFaults {
     /// Creates the generator. Triggers stay armed until `ends_ms`. O(n log n).
     pub fn new(schedule: &Schedule, ends_ms: u64, signals: Signals) -> PlannedFaults {
-        let mut steps: Vec<(u64, Action, &Scheduled)> =
-            Vec::with_capacity(schedule.faults.len() * 2);
+        let mut steps: Vec<(u64, Action, &Scheduled)> = Vec::new();
         for fault in schedule.faults.iter().filter(|fault| fault.trigger.is_none()) {
             steps.push((fault.at_ms, Action::Apply, fault));
             steps.push((fault.at_ms.saturating_add(fault.duration_ms), Action::Undo, fault));
@@ -317,7 +314,7 @@ impl PlannedFaults {
         let (id, _) = step_of(&due.value).filter(|(_, action)| *action == Action::Undo)?;
         let idle_ns = self.armed.remove(&id)?;
         let fault = &self.all[&id];
-        let is_idle = !has_fired(&self.all[&id]);
+        let is_idle = !has_fired(fault);
         let idle_ns = if is_idle {
             Some((idle_ns.map_or(now_ns, |(from_ns, _)| from_ns), now_ns))
         } else {
@@ -326,8 +323,7 @@ impl PlannedFaults {
         let (from_ns, until_ns) = idle_ns?;
         let idle_ms = [from_ns, until_ns]
             .map(|at_ns| Value::Int((at_ns / NANOSECONDS_PER_MILLISECOND).cast_signed()));
-        let undo =
-            operation_with(Action::Undo, fault, Some((IDLE_MS, Value::vector(idle_ms.to_vec()))));
+        let undo = operation_with(Action::Undo, fault, Some((IDLE_MS, Value::vector(idle_ms))));
         let rest_ns = if is_idle { ARMED_POLL_INTERVAL_NS } else { duration_ns(fault) / 3 };
         if is_idle && now_ns < last_ns {
             self.armed.insert(id, idle_ns);
@@ -360,15 +356,8 @@ impl PlannedFaults {
         };
         let is_dropped = |id: u64| !kept.contains(&id);
         self.kept_poll = None;
-        let to_apply =
-            |(_, op): &(u64, Op)| step_of(&op.value).filter(|(_, action)| *action == Action::Apply);
-        let skipped: BTreeSet<u64> = self
-            .steps
-            .iter()
-            .filter_map(to_apply)
-            .map(|(id, _)| id)
-            .filter(|id| is_dropped(*id))
-            .collect();
+        let mut skipped = self.not_begun();
+        skipped.retain(|id| is_dropped(*id));
         lock(&self.skipped_faults.0).extend(skipped.iter().map(|id| (*id, self.all[id].clone())));
         self.armed.retain(|id, _| !is_dropped(*id));
         self.waiting.retain(|waiting| !is_dropped(waiting.fault.id));
@@ -380,6 +369,12 @@ impl PlannedFaults {
         }
         self.end_now(now_ns, is_dropped);
         None
+    }
+
+    /// Returns the IDs of the faults whose `apply` is still planned.
+    fn not_begun(&self) -> BTreeSet<u64> {
+        let steps = self.steps.iter().filter_map(|(_, op)| step_of(&op.value));
+        steps.filter(|(_, action)| *action == Action::Apply).map(|(id, _)| id).collect()
     }
 
     /// Moves the steps of the chosen faults to the present.
@@ -402,9 +397,7 @@ impl PlannedFaults {
             now_ns < self.closing_ns && budget.is_spent(now_ns),
         );
         if self.is_suspended && !was_suspended {
-            let steps = self.steps.iter().filter_map(|(_, op)| step_of(&op.value));
-            let later: BTreeSet<u64> =
-                steps.filter(|(_, action)| *action == Action::Apply).map(|(id, _)| id).collect();
+            let later = self.not_begun();
             self.end_now(now_ns, |id| !later.contains(&id));
         }
         Some(OutageBudget::next_second_ns(now_ns))

@@ -111,7 +111,7 @@ pub fn visible(
         .iter()
         .filter(|path| path.ends_with("bin"))
         .flat_map(|path| ["lib", "pyvenv.cfg"].map(|name| path.with_file_name(name)));
-    visible.extend(libraries.into_iter().collect::<Vec<_>>());
+    visible.extend(libraries.collect::<Vec<_>>());
     let canonical: Vec<_> = visible.iter().filter_map(|path| path.canonicalize().ok()).collect();
     visible.retain(|path| path.is_absolute() && path.iter().all(|name| name != ".."));
     [canonical, visible].concat()
@@ -127,7 +127,7 @@ pub fn hidden(
     visible: &[PathBuf],
 ) -> Vec<PathBuf> {
     let mut hidden = visibility::output(run, here, system);
-    if let Some(out) = run.path().ancestors().nth(2) {
+    if let Ok(out) = run.out() {
         hidden.extend(output::changing_files(out));
         hidden.extend(crate::recorded::runs::index_file(out));
     }
@@ -160,7 +160,7 @@ pub fn inherited(here: &Path) -> Variables {
             let paths = value
                 .split(':')
                 .map(|path| places::inside(Path::new(path), here).to_string_lossy().into_owned());
-            environment.insert(name, paths.into_iter().collect::<Vec<_>>().join(":"));
+            environment.insert(name, paths.collect::<Vec<_>>().join(":"));
         } else if INHERITED_PREFIXES.iter().any(|start| name.starts_with(start))
             && !name.ends_with("_BINARY")
         {

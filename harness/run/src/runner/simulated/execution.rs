@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::environment;
-use crate::phases::{Ran, Recorded};
+use crate::phases::{Ran, Recorded, Setup};
 use crate::runner::child::{self, Listener, Message, tell};
 use crate::runner::online_checker::OnlineChecker;
 use crate::runner::{Purpose, Recording, RunRequest, Until, harness};
@@ -120,10 +120,9 @@ impl Execution {
             &supervision.visible,
         );
         supervision.environment = environment::completed(variables);
-        let online_checker = OnlineChecker::new(request, config, directory);
         Ok(Execution {
             supervision,
-            online_checker,
+            online_checker: OnlineChecker::new(request, config, directory),
             directory: directory.clone(),
             _trace: trace,
             _temporary: None,
@@ -148,10 +147,9 @@ impl Execution {
             probes,
             ..self.supervision.clone()
         };
-        let online_checker = OnlineChecker::new(&request, config, &directory);
         Ok(Execution {
             supervision,
-            online_checker,
+            online_checker: OnlineChecker::new(&request, config, &directory),
             directory,
             _trace: trace,
             _temporary: Some(temporary),
@@ -334,14 +332,14 @@ pub fn serve_supervised(find_suite: FindSuite) -> Result<()> {
         let perform = |namespaces| {
             interrupt::install_in_child()?;
             let directory = RunDirectory::open(Path::new(DIRECTORY))?;
-            match harness::perform(
-                &request,
-                config.clone(),
-                system.clone(),
+            let setup = Setup {
+                config: config.clone(),
+                system: system.clone(),
                 namespaces,
                 directory,
                 find_suite,
-            )? {
+            };
+            match harness::perform(&request, setup)? {
                 Ran::Unchecked(recorded) => Ok(recorded),
                 Ran::Checked(outcome) => {
                     harness::tell_notes_and_warnings(&outcome);

@@ -16,7 +16,7 @@ use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_checker::violation::{Violation, ViolationId};
 use labrys_config::error::{Error, ErrorKind};
 use labrys_config::run_directory::RunDirectory;
-use labrys_config::{RecordedViolation, Sweep, TestConfig, interrupt};
+use labrys_config::{Sweep, TestConfig, interrupt};
 use labrys_reports::ViolationSummary;
 use labrys_reports::story::Subject;
 use labrys_seed::Seed;
@@ -26,7 +26,7 @@ use labrys_simulator::trace::first_difference;
 
 use crate::deployment::only_steps_wall_clocks;
 use crate::faults::{note_of_kept, planned};
-use crate::phases;
+use crate::phases::{Recorded, check_later};
 
 pub(crate) use self::execution::{Execution, explained};
 pub use self::execution::{SUPERVISED, SUPERVISOR, serve_supervised, serve_supervisor};
@@ -69,12 +69,12 @@ pub(super) fn perform(
     let checked = match first.perform(&tell) {
         Ok(ended) => slow_down_busy_loops(&mut first, ended, config, system).and_then(
             |(summary, recorded)| {
-                Ok((Some(summary), phases::check_later(config, system, directory, recorded)?))
+                Ok((Some(summary), check_later(config, system, directory, recorded)?))
             },
         ),
         Err(error) if directory.has_history() && ErrorKind::of(&error) != ErrorKind::Usage => {
-            let recorded = phases::Recorded::cut_short(error);
-            phases::check_later(config, system, directory, recorded).map(|outcome| (None, outcome))
+            let recorded = Recorded::cut_short(error);
+            check_later(config, system, directory, recorded).map(|outcome| (None, outcome))
         }
         Err(error) => Err(error),
     };
@@ -85,12 +85,8 @@ pub(super) fn perform(
         harness::tell_notes_and_warnings(&outcome);
         let violations = Violation::all(&outcome.verdict);
         if let Some(violation) = violations.iter().min_by_key(|it| request.is_known(&it.id)) {
-            let regression_test = RecordedViolation::of(&violation.id).added_to(&config.to_toml());
-            unless_invalid(
-                Validity::Invalid,
-                write_file(&directory.config(), regression_test),
-                &tell,
-            )?;
+            let written = directory.write_regression_test(config, &violation.id);
+            unless_invalid(Validity::Invalid, written, &tell)?;
         }
         tell(Message::Note(UNCONFIRMED.to_owned()));
         return Ok(None);
@@ -132,14 +128,13 @@ pub(super) fn perform(
     run.finish(experiment.story.as_ref()).map(|()| None)
 }
 
-/// Replaces the execution that has `ended` by one that replays, if it has busy loops.
+/// Replaces an execution that has ended by one that replays, if it has busy loops.
 fn slow_down_busy_loops(
     first: &mut Execution,
-    ended: (Summary, phases::Recorded),
+    (mut summary, mut recorded): (Summary, Recorded),
     config: &TestConfig,
     system: &System,
-) -> Result<(Summary, phases::Recorded)> {
-    let (mut summary, mut recorded) = ended;
+) -> Result<(Summary, Recorded)> {
     if summary.busy_loops.is_empty() {
         first.supervision.busy_loops.get_or_insert_default();
     } else if interrupt::received().is_none() {
@@ -178,9 +173,9 @@ fn outcome_of(
     execution: &Execution,
     config: &TestConfig,
     system: &System,
-    recorded: phases::Recorded,
+    recorded: Recorded,
 ) -> Result<(Validity, Vec<ViolationId>)> {
-    let verdict = phases::check_later(config, system, &execution.directory, recorded)?.verdict;
+    let verdict = check_later(config, system, &execution.directory, recorded)?.verdict;
     Ok((
         verdict.validity,
         Violation::all(&verdict).into_iter().map(|violation| violation.id).collect(),
@@ -285,10 +280,7 @@ impl Checked<'_> {
     fn keep_violation(&self) -> Result<()> {
         let Execution { supervision, directory, .. } = &self.first;
         let Some(violation) = self.violation() else { return Ok(()) };
-        write_file(
-            &directory.config(),
-            RecordedViolation::of(&violation.id).added_to(&self.config.to_toml()),
-        )?;
+        directory.write_regression_test(self.config, &violation.id)?;
         if self.request.experiment().is_some() {
             return Ok(());
         }
@@ -299,15 +291,8 @@ impl Checked<'_> {
     /// Writes the run's recording. If the run must be repeated, or the story of a violation is
     /// `wanted`, repeats it.
     fn record(&self, wanted: Option<&ViolationId>) -> Result<()> {
-        let Execution { supervision, directory, .. } = &self.first;
-        let mut recording = Recording::of(
-            self.request,
-            self.config,
-            supervision,
-            &self.summary,
-            directory,
-            &self.first.online_checker,
-        )?;
+        let directory = &self.first.directory;
+        let mut recording = Recording::of(self.request, self.config, &self.first, &self.summary)?;
         write_file(&directory.recording(), serde_json::to_vec(&recording)?)?;
         write_file(&directory.costs(), serde_json::to_vec_pretty(&self.summary.costs)?)?;
         let is_new = self.request.experiment().is_none()
@@ -402,9 +387,8 @@ impl Checked<'_> {
             // A program that seeds its random choices with the time may pass by luck.
             steady.supervision.date += number * Duration::from_secs(61);
             let (_, recorded) = steady.perform(&|_| ())?;
-            verdicts.push(
-                phases::check_later(self.config, self.system, &steady.directory, recorded)?.verdict,
-            );
+            verdicts
+                .push(check_later(self.config, self.system, &steady.directory, recorded)?.verdict);
             interrupt::check()?;
             write_file(&self.first.directory.steady_verdicts(), serde_json::to_vec(&verdicts)?)?;
             if !self.new_violations().iter().any(|violation| violation.needs_clock_step) {

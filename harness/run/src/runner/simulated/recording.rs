@@ -5,15 +5,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use labrys_checker::violation::ViolationId;
-use labrys_config::run_directory::RunDirectory;
 use labrys_config::{TestConfig, TestOptions};
 use labrys_sanitize::secrets;
 use labrys_simulator::{BusyLoop, Config, Stall, Summary, places};
 use labrys_sort::InsertAll as _;
 use serde::{Deserialize, Serialize};
 
+use super::Execution;
 use super::environment::{PATHS, Variables};
-use crate::runner::online_checker::OnlineChecker;
 use crate::runner::{Message, RunRequest};
 
 /// Maximum number of changed inputs that a message names, to keep it short.
@@ -75,11 +74,10 @@ impl Recording {
     pub(super) fn of(
         request: &RunRequest,
         config: &TestConfig,
-        supervision: &Config,
+        execution: &Execution,
         summary: &Summary,
-        run: &RunDirectory,
-        online_checker: &OnlineChecker,
     ) -> Result<Recording> {
+        let Execution { supervision, directory, online_checker, .. } = execution;
         let mut environment: BTreeMap<_, _> = supervision.environment.iter().cloned().insert_all();
         environment.retain(|name, value| {
             let is_wanted = PATHS.contains(&name.as_str()) || name == "RUST_LOG";
@@ -101,7 +99,7 @@ impl Recording {
                 ..Inputs::of(config, supervision, summary.programs.iter())
             },
             digest: summary.digest,
-            history_crc32c: checksum(supervision, &run.history())
+            history_crc32c: checksum(supervision, &directory.history())
                 .context("the history cannot be read")?,
             difference: None,
         })

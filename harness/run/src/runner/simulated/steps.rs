@@ -170,8 +170,8 @@ fn place(stack: &[Frame]) -> (String, usize) {
     }
     let named = stack[first..].iter().take(3);
     let library_frames = named.clone().take_while(|frame| !frame.is_of_user()).count();
-    let names = named.map(Frame::to_string);
-    (names.into_iter().collect::<Vec<_>>().join(", called from "), library_frames)
+    let names: Vec<_> = named.map(Frame::to_string).collect();
+    (names.join(", called from "), library_frames)
 }
 
 /// Describes a call on files. `home` is the node's directory, which has its logs at the top.
@@ -184,18 +184,20 @@ fn on_files(effect: &Effect, paths: &[PathBuf], home: &Path) -> Option<(StepKind
     let short = |path: &PathBuf| path.strip_prefix(home).unwrap_or(path).display().to_string();
     let call = if effect.call.starts_with("open") { "create or empty" } else { &effect.call };
     let files = paths.iter().map(short).collect::<Vec<_>>().join(" → ");
-    let error = |result: i64| {
-        std::io::Error::from_raw_os_error(i32::try_from(result.unsigned_abs()).unwrap_or(i32::MAX))
-    };
     let (kind, outcome) = match effect.result.map(|(_, result)| result) {
         None => (StepKind::Error, " (the process died in this call)".to_owned()),
-        // Programs often create and remove files just in case.
-        Some(result @ ..0)
-            if matches!(error(result).kind(), ErrorKind::AlreadyExists | ErrorKind::NotFound) =>
-        {
-            (StepKind::Disk, format!(" ({})", error(result).kind()))
+        Some(result @ ..0) => {
+            let error = std::io::Error::from_raw_os_error(
+                i32::try_from(result.unsigned_abs()).unwrap_or(i32::MAX),
+            );
+            match error.kind() {
+                // Programs often create and remove files just in case.
+                kind @ (ErrorKind::AlreadyExists | ErrorKind::NotFound) => {
+                    (StepKind::Disk, format!(" ({kind})"))
+                }
+                _ => (StepKind::Error, format!(" (failed: {error})")),
+            }
         }
-        Some(result @ ..0) => (StepKind::Error, format!(" (failed: {})", error(result))),
         Some(result) if result < effect.length as i64 => {
             (StepKind::Error, format!(" (only {result} bytes were written)"))
         }

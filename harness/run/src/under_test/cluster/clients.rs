@@ -137,7 +137,7 @@ const FOLLOWER_START_TIME: Duration = Duration::from_secs(3);
 
 /// Returns the directory for the output of the clients' Antithesis SDKs.
 fn assertions_directory(settings: &ClusterSettings) -> Option<PathBuf> {
-    Some(settings.scratch.as_ref()?.join(labrys_catalog::description::oracles::CLIENT_ASSERTIONS))
+    Some(settings.scratch.as_ref()?.join(oracles::CLIENT_ASSERTIONS))
 }
 
 /// Returns the directory that has the Python package `labrys` during a run. It is hidden, in case

@@ -1,7 +1,6 @@
 //! Runs the commands of a system description.
 
 use std::net::IpAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -206,15 +205,9 @@ impl StatusSource for Leads {
 
 /// Returns `PATH` for a program on this machine, if the description adds directories to it.
 pub(super) fn search_path(description: &Description) -> Option<String> {
-    let directories = join_existing(&description.program_directories);
-    (!directories.is_empty())
-        .then(|| format!("{directories}:{}", std::env::var("PATH").unwrap_or_default()))
-}
-
-/// Joins the directories that exist, in the format of `PATH`.
-fn join_existing(directories: &[PathBuf]) -> String {
-    let existing = directories.iter().filter(|directory| directory.is_dir());
-    existing.map(|directory| directory.to_string_lossy().into_owned()).collect::<Vec<_>>().join(":")
+    let existing = description.program_directories.iter().filter(|directory| directory.is_dir());
+    let prefix: String = existing.map(|directory| format!("{}:", directory.display())).collect();
+    (!prefix.is_empty()).then(|| prefix + &std::env::var("PATH").unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -347,7 +347,7 @@ fn log_deadlock(log: &Path) -> Result<Vec<String>> {
 
 fn refuse_empty(words: &[String]) -> Result<()> {
     if words.is_empty() {
-        bail!(invalid("command", "it is empty. Name a program".to_owned()));
+        bail!(invalid("command", "it is empty. Name a program"));
     }
     Ok(())
 }

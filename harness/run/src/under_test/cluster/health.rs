@@ -115,22 +115,18 @@ impl Cluster {
 
     /// Returns the nodes that last claimed to be the leader, highest term first. Does not block.
     pub fn primaries(&self) -> Vec<String> {
-        let watcher = lock(&self.watcher);
-        watcher.as_ref().map_or_else(Vec::new, |watcher| watcher.primaries(&self.node_names()))
+        lock(&self.watcher).as_ref().map(Watcher::primaries).unwrap_or_default()
     }
 
     /// Returns the last known cluster state. Does not block.
     pub fn signals(&self) -> ClusterSignals {
-        let watcher = lock(&self.watcher);
-        watcher
-            .as_ref()
-            .map_or_else(ClusterSignals::default, |watcher| watcher.signals(&self.node_names()))
+        lock(&self.watcher).as_ref().map(Watcher::signals).unwrap_or_default()
     }
 
     /// Returns the observations since the last call. The first call starts polling in the
     /// background. An unresponsive node is not an error.
     pub async fn observe(&self) -> Result<Vec<Observation>> {
-        let seen = self.with_watcher(|watcher| watcher.take_observations())?;
+        let seen = self.with_watcher(Watcher::take_observations)?;
         Ok(self.deduplicate(seen))
     }
 
@@ -141,7 +137,7 @@ impl Cluster {
         for group in self.group_ranges() {
             found.extend(self.final_digests(group).await);
         }
-        found.extend(self.with_watcher(|watcher| watcher.take_observations())?);
+        found.extend(self.with_watcher(Watcher::take_observations)?);
         Ok(self.deduplicate(found))
     }
 
@@ -288,16 +284,15 @@ impl Cluster {
     /// replacement.
     async fn has_one_leader(&self, timeout: Duration) -> Result<Readiness> {
         let names = self.node_names();
-        let nodes: Vec<_> = self.members.iter().enumerate().collect();
-        for group in nodes.chunk_by(|(_, a), (_, b)| a.group == b.group) {
-            let Member { description, group: name, .. } = group[0].1;
-            let has_status = self.protocol_source(group[0].0).is_some();
+        for group in self.group_ranges() {
+            let Member { description, group: name, .. } = &self.members[group.start];
+            let has_status = self.protocol_source(group.start).is_some();
             if has_status {
                 continue;
             }
-            let Some(leads) = description.leads.as_ref() else { continue };
+            let Some(leads) = &description.leads else { continue };
             let mut leaders = Vec::new();
-            for &(node, _) in group {
+            for node in group {
                 if self.health_check(node, leads).ask(timeout).await?.is_ok() {
                     leaders.push(names[node].as_str());
                 }
@@ -323,7 +318,7 @@ impl Cluster {
             let sources = (0..self.addresses.len()).map(|node| self.source(node)).collect();
             let mut watcher = Watcher::start(
                 &self.processes,
-                &self.node_names(),
+                self.node_names(),
                 self.group_ranges(),
                 sources,
                 self.settings.clock.is_some(),

@@ -97,12 +97,6 @@ impl Cluster {
         (0..self.members.len()).any(|node| has_hit(node).unwrap_or(true))
     }
 
-    /// Returns the version of the system that is installed on this machine, if its description has
-    /// a `version` command.
-    pub fn installed_version(&self) -> Option<String> {
-        labrys_catalog::system::version(&self.system)
-    }
-
     /// Creates a cluster on `hosts`, each given with its node's directory. Starts nothing.
     pub fn new(
         system: &System,

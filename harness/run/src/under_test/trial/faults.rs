@@ -7,7 +7,7 @@ use anyhow::Result;
 use labrys_history::Value;
 use labrys_workloads::{Op, Outcome};
 
-use super::{StepResult, TIMEOUT, Trial, describe_outcome, fails, limited, works};
+use super::{StepResult, TIMEOUT, Trial, fails, limited, read, works, write};
 use crate::swarm::tables::FAILOVER_TIME;
 use crate::under_test::wait_until_recovered;
 
@@ -28,7 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const TOLERATED_FACTOR: u32 = 3;
 
 /// The value that is written before a kill.
-const KEPT: Value = Value::Int(8);
+const KEPT: i64 = 8;
 
 const NOT_READ_BACK: &str =
     "only registers are read back, so a run must show whether the data survives";
@@ -90,18 +90,13 @@ impl Trial<'_> {
     }
 
     /// Writes [`KEPT`], and returns its key; `None` if the workload has no registers.
-    async fn write_before_kill(&mut self) -> Result<Option<Value>> {
+    async fn write_before_kill(&mut self) -> Result<Option<i64>> {
         if self.workload.is_some() {
             return Ok(None);
         }
         let key = self.next_key();
-        let write = Op::new("write", KEPT).on_key(key.clone());
-        let outcome = self.until_answered(&write).await;
-        anyhow::ensure!(
-            matches!(outcome, Outcome::Ok(_)),
-            "a write {}",
-            describe_outcome(&outcome)
-        );
+        let outcome = self.until_answered(&write(key, KEPT)).await;
+        anyhow::ensure!(matches!(outcome, Outcome::Ok(_)), "a write ended with {outcome}");
         Ok(Some(key))
     }
 
@@ -109,7 +104,7 @@ impl Trial<'_> {
     async fn until_answered(&self, op: &Op) -> Outcome {
         let began = Instant::now();
         loop {
-            let outcome = self.perform(&*self.cluster.clients(), 0, op.clone()).await;
+            let outcome = self.perform(0, op.clone()).await;
             if outcome.is_answer() || began.elapsed() >= self.within {
                 return outcome;
             }
@@ -119,21 +114,17 @@ impl Trial<'_> {
 
     /// Reads a key until it holds [`KEPT`], which gives a stale replica a moment to catch up. The
     /// error describes the last read.
-    async fn read_back(&self, key: Value) -> Result<(), String> {
-        let read = Op::new("read", Value::Nil).on_key(key);
+    async fn read_back(&self, key: i64) -> Result<(), String> {
         let mut first_answer = None;
         loop {
-            let outcome = self.until_answered(&read).await;
-            if outcome == Outcome::Ok(KEPT) {
+            let outcome = self.until_answered(&read(key)).await;
+            if outcome == Outcome::Ok(Value::Int(KEPT)) {
                 return Ok(());
             }
             if !outcome.is_answer()
                 || first_answer.get_or_insert_with(Instant::now).elapsed() >= TIMEOUT
             {
-                return Err(format!(
-                    "{KEPT} was written, and a read {}",
-                    describe_outcome(&outcome)
-                ));
+                return Err(format!("{KEPT} was written, and a read ended with {outcome}"));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -173,10 +164,9 @@ impl Trial<'_> {
                 Err(outcome) => {
                     return limited(format!(
                         "{} s after {victim} was cut off from the other nodes, operations through \
-                         them still {}. If the system should survive the loss of one node, check \
-                         its timeouts, and state its `failover-time`",
-                        limit.as_secs(),
-                        describe_outcome(&outcome)
+                         them still ended with {outcome}. If the system should survive the loss \
+                         of one node, check its timeouts, and state its `failover-time`",
+                        limit.as_secs()
                     ));
                 }
             }

@@ -37,14 +37,6 @@ pub enum StepStatus {
     Fails(String),
 }
 
-/// A step and its result.
-#[allow(missing_docs, reason = "self-explanatory")]
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TrialStep {
-    pub what: &'static str,
-    pub status: StepStatus,
-}
-
 /// A trial of a system on fresh nodes.
 pub struct Trial<'a> {
     cluster: &'a Cluster,
@@ -78,12 +70,14 @@ fn fails(what: impl Into<String>) -> StepResult {
 impl<'a> Trial<'a> {
     /// Creates a trial of a cluster that has not been started. `within` limits startup and each
     /// recovery.
-    pub fn new(cluster: &'a Cluster, within: Duration) -> Trial<'a> {
+    pub fn new(cluster: &'a Cluster, workload: &'a Source, within: Duration) -> Trial<'a> {
+        let is_register =
+            matches!(workload, Source::BuiltIn(entry) if entry.clients == register::NAME);
         Trial {
             cluster,
             within,
             key: 0,
-            workload: None,
+            workload: (!is_register).then_some(workload),
             samples: Vec::new(),
             has_cas: cluster.clients().offers("cas"),
             uses_port: false,
@@ -91,25 +85,18 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Uses the operations of `workload` in place of reads, writes and compare-and-set.
-    pub fn with_workload(self, workload: &'a Source) -> Trial<'a> {
-        let is_register =
-            matches!(workload, Source::BuiltIn(entry) if entry.clients == register::NAME);
-        Trial { workload: if is_register { None } else { Some(workload) }, ..self }
-    }
-
     /// Runs the steps and reports each one, stopping at the first failure. Returns whether none
     /// failed.
-    pub async fn run(mut self, mut report: impl FnMut(&TrialStep)) -> bool {
+    pub async fn run(mut self, mut report: impl FnMut(&str, StepStatus)) -> bool {
         macro_rules! step {
             ($what:literal, $step:ident) => {
                 let status = self
                     .$step()
                     .await
                     .unwrap_or_else(|error| StepStatus::Fails(format!("{error:#}")));
-                let step = TrialStep { what: $what, status };
-                report(&step);
-                if matches!(step.status, StepStatus::Fails(_)) {
+                let has_failed = matches!(status, StepStatus::Fails(_));
+                report($what, status);
+                if has_failed {
                     return false;
                 }
             };
@@ -153,21 +140,22 @@ impl<'a> Trial<'a> {
     }
 
     /// Returns an unused key. Each step takes one, so that the steps are independent.
-    fn next_key(&mut self) -> Value {
+    fn next_key(&mut self) -> i64 {
         self.key += 1;
-        Value::Int(1_000_000 + self.key)
+        1_000_000 + self.key
     }
 
     /// Returns an operation that a healthy cluster replies to, or `None` if there are no clients.
     fn next_operation(&mut self) -> Option<Op> {
         match self.workload {
-            None => Some(Op::new("write", Value::Int(1)).on_key(self.next_key())),
+            None => Some(write(self.next_key(), 1)),
             Some(_) => self.cluster.settings.probe.as_ref().or(self.samples.first()).cloned(),
         }
     }
 
-    async fn perform(&self, clients: &dyn ClientFactory, node: usize, op: Op) -> Outcome {
-        self.perform_within(WARM_UP_TIMEOUT.min(self.within), clients, node, op).await
+    async fn perform(&self, node: usize, op: Op) -> Outcome {
+        self.perform_within(WARM_UP_TIMEOUT.min(self.within), &*self.cluster.clients(), node, op)
+            .await
     }
 
     async fn perform_within(
@@ -189,10 +177,8 @@ impl<'a> Trial<'a> {
 
     async fn write_and_read(&mut self) -> StepResult {
         let key = self.next_key();
-        let clients = self.cluster.clients();
         let first = self.cluster.client_nodes().swap_remove(0).0;
-        let written =
-            self.perform(&*clients, 0, Op::new("write", Value::Int(7)).on_key(key.clone())).await;
+        let written = self.perform(0, write(key, 7)).await;
         if !matches!(written, Outcome::Ok(_)) {
             let is_silent =
                 matches!(&written, Outcome::Info { error } if *error == Value::keyword("timeout"));
@@ -201,17 +187,11 @@ impl<'a> Trial<'a> {
             } else {
                 ""
             };
-            return fails(format!(
-                "a write of 7 through {first} {}{hint}",
-                describe_outcome(&written)
-            ));
+            return fails(format!("a write of 7 through {first} ended with {written}{hint}"));
         }
         let mut stale = Vec::new();
         for (node, (name, _)) in self.cluster.client_nodes().iter().enumerate() {
-            let read = self
-                .perform(&*clients, node, Op::new("read", Value::Nil).on_key(key.clone()))
-                .await;
-            match read {
+            match self.perform(node, read(key)).await {
                 Outcome::Ok(Value::Int(7)) => {}
                 Outcome::Ok(value @ (Value::Nil | Value::Int(_))) => {
                     stale.push(format!("{name}: {value}"))
@@ -223,7 +203,7 @@ impl<'a> Trial<'a> {
                     ));
                 }
                 other => {
-                    return fails(format!("a read through {name} {}", describe_outcome(&other)));
+                    return fails(format!("a read through {name} ended with {other}"));
                 }
             }
         }
@@ -245,19 +225,12 @@ impl<'a> Trial<'a> {
             return limited("the client has no `cas`, so tests will find fewer bugs");
         }
         let key = self.next_key();
-        let clients = self.cluster.clients();
-        let cas = |expected, new| {
-            let pair = Value::vector(vec![Value::Int(expected), Value::Int(new)]);
-            Op::new("cas", pair).on_key(key.clone())
-        };
-        let written =
-            self.perform(&*clients, 0, Op::new("write", Value::Int(1)).on_key(key.clone())).await;
-        let set = self.perform(&*clients, 0, cas(1, 2)).await;
-        let refused = self.perform(&*clients, 0, cas(1, 3)).await;
-        let read =
-            self.perform(&*clients, 0, Op::new("read", Value::Nil).on_key(key.clone())).await;
+        let written = self.perform(0, write(key, 1)).await;
+        let set = self.perform(0, cas(key, 1, 2)).await;
+        let refused = self.perform(0, cas(key, 1, 3)).await;
+        let read = self.perform(0, read(key)).await;
         if !matches!(written, Outcome::Ok(_)) {
-            return fails(format!("a write {}", describe_outcome(&written)));
+            return fails(format!("a write ended with {written}"));
         }
         if let Outcome::Fail { error } = &set
             && error.to_string().contains("unsupported-operation")
@@ -269,14 +242,12 @@ impl<'a> Trial<'a> {
             );
         }
         if !matches!(set, Outcome::Ok(_)) {
-            return fails(format!("cas [1 2] on a key that holds 1 {}", describe_outcome(&set)));
+            return fails(format!("cas [1 2] on a key that holds 1 ended with {set}"));
         }
         if matches!(refused, Outcome::Ok(_)) || read != Outcome::Ok(Value::Int(2)) {
             return fails(format!(
-                "cas [1 3] on a key that holds 2 {}, and a read {}. It must end with `fail` and \
-                 change nothing",
-                describe_outcome(&refused),
-                describe_outcome(&read)
+                "cas [1 3] on a key that holds 2 ended with {refused}, and a read ended with \
+                 {read}. It must end with `fail` and change nothing"
             ));
         }
         if let Outcome::Fail { error } = &refused
@@ -285,9 +256,8 @@ impl<'a> Trial<'a> {
             works("it succeeds if the value matches, and fails otherwise")
         } else {
             limited(format!(
-                "cas [1 3] on a key that holds 2 {}. With the error `precondition-failed` it also \
-                 counts as a read",
-                describe_outcome(&refused)
+                "cas [1 3] on a key that holds 2 ended with {refused}. With the error \
+                 `precondition-failed` it also counts as a read"
             ))
         }
     }
@@ -315,27 +285,21 @@ impl<'a> Trial<'a> {
         }
         self.uses_port = true;
         if matches!(outcome, Outcome::Info { .. }) {
-            return Ok(Err(format!("not tested: a {} {}", first.f, describe_outcome(&outcome))));
+            return Ok(Err(format!("not tested: a {} ended with {outcome}", first.f)));
         }
         proxy.lose(count);
         let outcome = client.invoke(op, TIMEOUT).await.without_fields();
         Ok(if proxy.lost() > 0 { Ok(outcome) } else { Err(UNTESTED.to_owned()) })
     }
 
-    async fn read(&self, key: Value) -> Outcome {
-        self.perform(&*self.cluster.clients(), 0, Op::new("read", Value::Nil).on_key(key)).await
-    }
-
     /// Loses all replies, including those to a driver's own retries.
     async fn lose_a_reply(&mut self) -> StepResult {
         let key = self.next_key();
-        let write = |value| Op::new("write", Value::Int(value)).on_key(key.clone());
-        let outcome = match self.without_replies(&write(4), &write(5), u64::MAX).await? {
+        let outcome = match self.without_replies(&write(key, 4), &write(key, 5), u64::MAX).await? {
             Ok(outcome) => outcome,
             Err(why) => return limited(why),
         };
-        let read = self.read(key).await;
-        match (outcome, read) {
+        match (outcome, self.perform(0, read(key)).await) {
             (Outcome::Fail { error }, Outcome::Ok(Value::Int(5))) => fails(format!(
                 "the write happened, but the client returned `fail` ({error}). Once a request was \
                  sent, an error must be `info`: the outcome is unknown"
@@ -345,8 +309,8 @@ impl<'a> Trial<'a> {
                 works("the client retried successfully")
             }
             (Outcome::Ok(_), read) => fails(format!(
-                "the client returned `ok` without a reply, but the value is missing: a read {}",
-                describe_outcome(&read)
+                "the client returned `ok` without a reply, but the value is missing: a read ended \
+                 with {read}"
             )),
             _ => limited("not tested: the client gave up before the write reached a node"),
         }
@@ -359,14 +323,11 @@ impl<'a> Trial<'a> {
             return works("the client has no `cas`");
         }
         let key = self.next_key();
-        let write = Op::new("write", Value::Int(4)).on_key(key.clone());
-        let cas =
-            Op::new("cas", Value::vector(vec![Value::Int(4), Value::Int(5)])).on_key(key.clone());
-        let outcome = match self.without_replies(&write, &cas, 1).await? {
+        let outcome = match self.without_replies(&write(key, 4), &cas(key, 4, 5), 1).await? {
             Ok(outcome) => outcome,
             Err(why) => return limited(why),
         };
-        match (outcome, self.read(key).await) {
+        match (outcome, self.perform(0, read(key)).await) {
             (Outcome::Fail { error }, Outcome::Ok(Value::Int(5))) => fails(format!(
                 "the cas happened, but the client returned `fail` ({error}). If the driver \
                  retries by itself, turn that off, or return `info` after a retry"
@@ -406,9 +367,8 @@ impl<'a> Trial<'a> {
                 }
                 _ => {
                     return fails(format!(
-                        "a {f} {}, although no node could be reached. The client must not hide \
-                         errors",
-                        describe_outcome(&outcome)
+                        "a {f} ended with {outcome}, although no node could be reached. The \
+                         client must not hide errors"
                     ));
                 }
             }
@@ -428,12 +388,11 @@ impl<'a> Trial<'a> {
             return self.samples.clone();
         }
         let key = self.next_key();
-        let pair = Value::vector(vec![Value::Int(1), Value::Int(2)]);
-        let mut operations = vec![Op::new("read", Value::Nil), Op::new("write", Value::Int(1))];
+        let mut operations = vec![read(key), write(key, 1)];
         if self.has_cas {
-            operations.push(Op::new("cas", pair));
+            operations.push(cas(key, 1, 2));
         }
-        operations.into_iter().map(|op| op.on_key(key.clone())).collect()
+        operations
     }
 
     /// Checks that the client of each node connects to that node. Otherwise a test would never see
@@ -446,7 +405,9 @@ impl<'a> Trial<'a> {
         let mut astray = Vec::new();
         for (node, (name, _)) in self.cluster.client_nodes().iter().enumerate() {
             let proxy = Proxy::start(self.cluster).await?;
-            self.perform(&*self.cluster.new_clients()?, node, op.clone()).await;
+            let clients = self.cluster.new_clients()?;
+            self.perform_within(WARM_UP_TIMEOUT.min(self.within), &*clients, node, op.clone())
+                .await;
             let reached: Vec<&str> =
                 proxy.reached().into_iter().map(|node| names[node].as_str()).collect();
             if !reached.contains(&name.as_str()) {
@@ -493,6 +454,14 @@ impl<'a> Trial<'a> {
     }
 }
 
-fn describe_outcome(outcome: &Outcome) -> String {
-    format!("ended with {outcome}")
+fn read(key: i64) -> Op {
+    Op::new("read", Value::Nil).on_key(key.into())
+}
+
+fn write(key: i64, value: i64) -> Op {
+    Op::new("write", Value::Int(value)).on_key(key.into())
+}
+
+fn cas(key: i64, expected: i64, new: i64) -> Op {
+    Op::new("cas", Value::vector([expected, new].map(Value::Int))).on_key(key.into())
 }

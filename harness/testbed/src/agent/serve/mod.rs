@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use labrys_faults::types::{Failure, Family, FaultReport, Outcome, Request};
-use labrys_host::{Host, ProcessIdentity, ProcessState};
+use labrys_host::{Host, ProcessIdentity};
 use labrys_nemesis::{Engine, Journal, Programs, SharedEngine, Timeouts};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
@@ -92,7 +92,7 @@ impl Session {
                     match Greeter::start((host.address(), port).into(), self.setup.greeting()) {
                         Ok(greeter) => greeters.push(greeter),
                         Err(error) => {
-                            return refusal(&format!("(listen on port {port})"), error.to_string());
+                            return refusal(&format!("(listen on port {port})"), error);
                         }
                     }
                 }
@@ -110,7 +110,7 @@ impl Session {
         if self.boot == boot
             && let Err(error) = boot::reboot(&self.setup.directory)
         {
-            return refusal("(reboot)", error.to_string());
+            return refusal("(reboot)", error);
         }
         Response::Host(Ok(json(())))
     }
@@ -136,12 +136,8 @@ struct Agent {
 
 impl Agent {
     fn new(programs: Programs) -> Agent {
-        let pid = std::process::id().cast_signed();
         Agent {
-            incarnation: ProcessIdentity {
-                pid,
-                start_ticks: process::start_ticks(pid).unwrap_or(0),
-            },
+            incarnation: ProcessIdentity::of_this_process(),
             programs,
             lifecycle: Mutex::new(Lifecycle::Uninitialized),
             link: Link::default(),
@@ -186,16 +182,23 @@ impl Agent {
         Ok(())
     }
 
+    /// Returns the session, between the first handshake and the shutdown.
+    fn running(&self) -> Option<Arc<Session>> {
+        match &*lock(&self.lifecycle) {
+            Lifecycle::Running(session) => Some(Arc::clone(session)),
+            Lifecycle::Uninitialized | Lifecycle::Ended => None,
+        }
+    }
+
     fn is_disk_full(&self) -> bool {
-        let Lifecycle::Running(session) = &*lock(&self.lifecycle) else { return false };
+        let Some(session) = self.running() else { return false };
         process::free_mib(&session.setup.directory).is_ok_and(|free_mib| free_mib < MIN_FREE_MIB)
     }
 
     fn heartbeat_timeout(&self) -> Duration {
-        Duration::from_millis(match &*lock(&self.lifecycle) {
-            Lifecycle::Running(session) => session.setup.silence_ms,
-            Lifecycle::Uninitialized | Lifecycle::Ended => HEARTBEAT_TIMEOUT_MS,
-        })
+        Duration::from_millis(
+            self.running().map_or(HEARTBEAT_TIMEOUT_MS, |session| session.setup.silence_ms),
+        )
     }
 
     fn heartbeat_deadline(&self) -> Instant {
@@ -203,10 +206,7 @@ impl Agent {
         // the time of the last activity afterwards, to include any activity during that wait.
         let heartbeat_timeout = self.heartbeat_timeout();
         let deadline = *lock(&self.received) + heartbeat_timeout;
-        match &*lock(&self.lifecycle) {
-            Lifecycle::Running(session) => deadline.max(session.busy_until),
-            Lifecycle::Uninitialized | Lifecycle::Ended => deadline,
-        }
+        self.running().map_or(deadline, |session| deadline.max(session.busy_until))
     }
 
     fn record_activity(&self) {
@@ -285,8 +285,7 @@ impl Agent {
     /// expires, and refuses if the harness reconnects by then.
     fn handle_exit_request(&self, stream: &UnixStream, force: bool) {
         let _guard = self.link.responses.enter();
-        let harness_may_reconnect =
-            !force && matches!(*lock(&self.lifecycle), Lifecycle::Running(_));
+        let harness_may_reconnect = !force && self.running().is_some();
         let reply =
             if harness_may_reconnect && self.link.wait_for_connection(self.heartbeat_deadline()) {
                 FromAgent::Refused { reason: "its run has not ended".to_owned() }
@@ -351,7 +350,7 @@ impl Agent {
                 .acting_only_on(setup.node.clone());
         if !host.has_external_process()
             && let Some(orphan) = host.daemon()?
-            && host.process_state(orphan)? != ProcessState::Gone
+            && !host.is_gone(orphan)?
         {
             host.adopt(orphan);
         }
@@ -391,7 +390,7 @@ impl Agent {
                     std::thread::Builder::new().name(format!("request-{id}")).spawn(worker)
                 {
                     lock(&self.dedup).abandon(id);
-                    self.respond(id, refusal("(a thread)", error.to_string()));
+                    self.respond(id, refusal("(a thread)", error));
                 }
             }
             RequestStatus::InProgress => {}
@@ -408,33 +407,26 @@ impl Agent {
     }
 
     fn execute(&self, work: Work) -> Response {
-        let session = match &*lock(&self.lifecycle) {
-            Lifecycle::Uninitialized => {
-                return refusal("(anything)", "no handshake was received".to_owned());
-            }
-            Lifecycle::Running(session) => Some(Arc::clone(session)),
-            Lifecycle::Ended => None,
-        };
+        // Requests are read only after a handshake, so without a session the agent has ended.
+        let session = self.running();
         let done = catch_unwind(AssertUnwindSafe(|| match (work, session) {
             (Work::ShutDown { remove }, _) => {
                 Response::CleanedUp(self.end("the run was over", remove))
             }
-            (_, None) => refusal("(anything)", SHUTTING_DOWN.to_owned()),
+            (_, None) => refusal("(anything)", SHUTTING_DOWN),
             (Work::Nemesis(request), Some(session)) => Response::Nemesis(faults(&session, request)),
             (Work::Host(work), Some(session)) => self.on_machine(&session, work),
             (Work::Preflight(work), Some(session)) => session.preflight(work),
             (Work::Reboot { boot }, Some(session)) => session.reboot(&boot),
         }));
-        done.unwrap_or_else(|_| {
-            refusal("(a request)", "the agent panicked; see its log".to_owned())
-        })
+        done.unwrap_or_else(|_| refusal("(a request)", "the agent panicked; see its log"))
     }
 
     fn on_machine(&self, session: &Session, work: HostWork) -> Response {
         // Read-only operations bypass the gate: shutdown neither waits for them nor rejects them.
         let guard = work.is_mutating().then(|| self.gate.enter());
         if matches!(guard, Some(None)) {
-            return refusal("(a request)", SHUTTING_DOWN.to_owned());
+            return refusal("(a request)", SHUTTING_DOWN);
         }
         Response::Host(on_machine(&session.host, work).map_err(HostFailure::from))
     }
@@ -498,22 +490,17 @@ fn write_message(mut stream: &UnixStream, what: &FromAgent) -> std::io::Result<(
     stream.write_all(line(what)?.as_bytes())
 }
 
-fn refusal(command: &str, detail: String) -> Response {
+fn refusal(command: &str, detail: impl ToString) -> Response {
     Response::Host(Err(HostFailure::Command {
         exit_code: None,
         command: command.to_owned(),
-        detail,
+        detail: detail.to_string(),
     }))
 }
 
 fn faults(session: &Session, request: Request) -> Outcome {
-    let outcome = session.engine.answer(request).unwrap_or_else(|| {
-        Err(Failure {
-            message: SHUTTING_DOWN.to_owned(),
-            faults: Vec::new(),
-            left_behind: Vec::new(),
-        })
-    });
+    let outcome =
+        session.engine.answer(request).unwrap_or_else(|| Err(Failure::new(SHUTTING_DOWN)));
     outcome.inspect_err(|failure| tracing::warn!(%failure, "a request failed"))
 }
 

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 
 use labrys_config::inventory::RunningProcess;
 use labrys_faults::types::{Effect, Fault, ResourceFault, RestartData};
-use labrys_host::{DaemonSpec, Signal};
+use labrys_host::{DaemonSpec, ProcessState, Signal};
 use tempfile::TempDir;
 
 use super::*;

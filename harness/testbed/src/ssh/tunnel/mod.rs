@@ -10,6 +10,7 @@
 
 mod proxy;
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -182,10 +183,8 @@ impl Relay {
     fn connect_to_relay(&self, socket: &TcpStream, loopback: IpAddr) -> io::Result<TcpStream> {
         let mut listeners = lock(&self.listeners);
         let listener = match listeners.entry(loopback) {
-            std::collections::btree_map::Entry::Occupied(known) => known.into_mut(),
-            std::collections::btree_map::Entry::Vacant(new) => {
-                new.insert(TcpListener::bind((loopback, 0))?)
-            }
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(TcpListener::bind((loopback, 0))?),
         };
         match rustix::net::connect(socket, &listener.local_addr()?) {
             Ok(()) | Err(Errno::INPROGRESS) => {}

@@ -299,12 +299,10 @@ impl ClientLogic {
     /// Returns the position of `address`. An unknown address is added, because the cluster may have
     /// grown. Returns `None` if the address is unknown and the list is full.
     fn position_of(&mut self, address: &str) -> Option<usize> {
-        let known = self.nodes.iter().position(|known| known == address);
-        known.or_else(|| {
-            let is_new = self.nodes.len() < MAX_NODES;
-            is_new.then(|| self.nodes.push(address.to_owned()))?;
-            Some(self.nodes.len() - 1)
-        })
+        if self.nodes.len() < MAX_NODES && !self.nodes.iter().any(|known| known == address) {
+            self.nodes.push(address.to_owned());
+        }
+        self.nodes.iter().position(|known| known == address)
     }
 
     fn redirected(

@@ -16,9 +16,10 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::{Disk, PageFile};
+use crate::lock;
 use pages::{Overwrites, SimulatedPages};
 
 /// The error of an injected disk failure.
@@ -283,7 +284,7 @@ impl SimulatedDisk {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Lets `operations` more mutating operations complete, and crashes the process during the one
@@ -296,9 +297,8 @@ impl SimulatedDisk {
     /// Starts the next process, which sees all earlier writes, durable or not. Returns whether
     /// [`SimulatedDisk::kill_process_after`] crashed the previous one.
     pub fn start_process(&self) -> bool {
-        let mut state = self.state();
-        (state.fail_append, state.fail_sync, state.fail_next_sync) = (None, None, None);
-        std::mem::take(&mut state.life) == Lifetime::Killed
+        self.clear_failures();
+        std::mem::take(&mut self.state().life) == Lifetime::Killed
     }
 
     /// Simulates a power loss: `choose` decides which unsynced data survives. The result is
@@ -320,8 +320,8 @@ impl SimulatedDisk {
             file.settle(surviving);
         }
         state.drop_unlinked();
-        (state.fail_append, state.fail_sync, state.fail_next_sync) = (None, None, None);
-        state.life = Lifetime::Endless;
+        drop(state);
+        self.start_process();
     }
 
     /// Clears all injected failures.
@@ -331,6 +331,7 @@ impl SimulatedDisk {
     }
 
     /// Returns the visible files and their lengths, sorted by name.
+    #[cfg(test)]
     pub fn files(&self) -> Vec<(String, usize)> {
         let state = self.state();
         let length = |id: &FileId| state.files.get(id).map_or(0, |file| file.volatile.len());
@@ -365,8 +366,8 @@ impl SimulatedDisk {
         assert!(self.corrupt(name, flip).is_some());
     }
 
-    /// Like [`SimulatedDisk::files`], but returns the length that was durable before each file's
-    /// last sync. Recovery cannot distinguish corruption beyond that length from a torn write.
+    /// Returns the visible files by name, each with the length that was durable before its last
+    /// sync. Recovery cannot distinguish corruption beyond that length from a torn write.
     pub fn settled_files(&self) -> Vec<(String, usize)> {
         let state = self.state();
         let settled = |id: &FileId| state.files.get(id).map_or(0, FileContent::settled);
@@ -417,11 +418,8 @@ impl SimulatedDisk {
 
 impl State {
     fn file(&mut self, name: &str) -> io::Result<&mut FileContent> {
-        let id = self
-            .volatile_names
-            .get(name)
-            .ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
-        self.files.get_mut(id).ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))
+        let id = self.volatile_names.get(name).ok_or(io::ErrorKind::NotFound)?;
+        Ok(self.files.get_mut(id).ok_or(io::ErrorKind::NotFound)?)
     }
 
     /// Frees the files that have no name in either view.
@@ -466,7 +464,7 @@ impl Disk for SimulatedDisk {
     fn create(&mut self, name: &str) -> io::Result<()> {
         let mut state = self.state();
         if state.volatile_names.contains_key(name) {
-            return Err(io::Error::from(io::ErrorKind::AlreadyExists));
+            return Err(io::ErrorKind::AlreadyExists.into());
         }
         state.spend_operation()?;
         let id = state.next_id;

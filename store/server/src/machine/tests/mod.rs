@@ -117,7 +117,7 @@ impl Driver {
     }
 
     fn body(&mut self, body: Body) -> Option<Outcome> {
-        self.entry(Payload::Command(Stamped { time_ms: self.time_ms, body }.encode().unwrap()))
+        self.entry(Payload::Command(Stamped { time_ms: self.time_ms, body }.encode()))
     }
 
     fn entry(&mut self, payload: Payload) -> Option<Outcome> {

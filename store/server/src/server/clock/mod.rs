@@ -10,12 +10,14 @@ pub mod injected;
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
 
 use injected::InjectedClock;
+
+use crate::lock;
 
 /// Measures the time since its start. Clones share the origin and any injected fault.
 #[derive(Clone, Debug)]
@@ -70,7 +72,7 @@ impl Clock {
             Fault::None => since_zero(),
             // Read under the lock, so that readings are ordered.
             Fault::Injected(injected) => {
-                let mut injected = injected.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut injected = lock(injected);
                 injected.reading_at(since_zero())
             }
             Fault::WallClock(highest_ns) => {

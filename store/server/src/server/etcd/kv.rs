@@ -6,7 +6,7 @@ use labrys_raft::ReadMode;
 use tonic::{Request, Response, Status};
 
 use super::errors::{self, mismatch, require_key, unknown_value, unsupported};
-use super::ranges::{self, Selection, key_values, range_of, revision_of, successor};
+use super::ranges::{self, Selection, key_values, range_of, revision_of};
 use super::{Answer, Etcd};
 use crate::api::etcd::services::k_v_server::KV;
 use crate::api::etcd::{
@@ -14,6 +14,7 @@ use crate::api::etcd::{
     DeleteRangeResponse, HeaderResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
     RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
+use crate::database::successor;
 use crate::machine::{
     Condition, Done, Found, LeaseId, Operand, Operation, RangeResult, Relation, Revision, Step,
     StepResult, Transaction,
@@ -58,7 +59,7 @@ impl KV for Etcd {
         {
             range.start = successor(last);
             selection.add(page)?;
-            let _reservation = self.node.handle.reply_memory().hold(selection.size_bytes());
+            let _reservation = self.node.handle.reply_memory.hold(selection.size_bytes());
             page = match self.read(selection.query(&range, revision), ReadMode::Local).await?.found
             {
                 // The client has named no revision. etcd's clients repeat a read after this code.

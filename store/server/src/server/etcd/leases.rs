@@ -88,7 +88,7 @@ impl Lease for Etcd {
         let LeaseTimeToLiveRequest { id, keys: wants_keys } = request.into_inner();
         self.catch_up().await?;
         let lease = LeaseId(id.cast_unsigned());
-        let memory = self.node.handle.reply_memory().clone();
+        let memory = self.node.handle.reply_memory.clone();
         let seen = self.inspect_state(move |machine| {
             let keys = if wants_keys { machine.keys_of(lease) } else { Vec::new() };
             let reservation =
@@ -109,7 +109,7 @@ impl Lease for Etcd {
 
     async fn list(&self, _: Request<Empty>) -> Answer<LeaseLeasesResponse> {
         self.catch_up().await?;
-        let memory = self.node.handle.reply_memory().clone();
+        let memory = self.node.handle.reply_memory.clone();
         let seen = self.inspect_state(move |machine| {
             let ids = machine.lease_ids();
             Some((memory.reserve(size_of_val(&ids[..]))?, ids))

@@ -11,7 +11,7 @@ mod leases;
 mod ranges;
 mod watch;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use labrys_raft::ReadMode;
@@ -27,6 +27,7 @@ use crate::api::limits::check;
 use crate::client::logic::Reply;
 use crate::client::transport::{Connection, Remote, from_status};
 use crate::client::{AttemptError, Success};
+use crate::lock;
 use crate::machine::{Command, Machine, Operation, Query, Reading, Revision, WriteId, Written};
 
 /// etcd's own limits, with its default options.
@@ -154,7 +155,7 @@ impl Etcd {
                 .await;
         }
         let mut reply = self.forward(request.clone(), leader, deadline).await;
-        let _reservation = handle.reply_memory().admit(&mut reply);
+        let _reservation = handle.reply_memory.admit(&mut reply);
         // As in etcd, the node that has acknowledged a write shows it to stale reads, and not to
         // later watches.
         if let Reply::Ok(Success::Written(written)) = &reply {
@@ -180,7 +181,7 @@ impl Etcd {
     }
 
     fn connection_to(&self, address: String) -> Option<Connection> {
-        let mut leader = self.leader.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut leader = lock(&self.leader);
         if leader.as_ref().is_none_or(|(known, _)| *known != address) {
             let connection = Remote::new(&address, &self.node.security).ok()?.connect_lazily();
             *leader = Some((address, connection));

@@ -7,6 +7,7 @@ use super::errors::{require_key, unknown_value};
 use crate::api::etcd::{
     KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget,
 };
+use crate::database::successor;
 use crate::machine::{Query, RECORD_BYTES, RangeQuery, RangeResult, Record, Revision};
 
 const MAX_REPLY_MIB: usize = 64;
@@ -19,10 +20,6 @@ pub fn range_of(key: &Bytes, end: &Bytes) -> RangeQuery {
         _ => Some(end.clone()),
     };
     RangeQuery { start: key.clone(), end, limit: 0 }
-}
-
-pub fn successor(key: &[u8]) -> Bytes {
-    [key, &[0]].concat().into()
 }
 
 /// A number that is not positive means the present.

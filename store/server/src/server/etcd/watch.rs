@@ -7,14 +7,15 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::ranges::{key_value, range_of, revision_of, successor};
+use super::ranges::{key_value, range_of, revision_of};
 use super::{Answer, Etcd, errors};
 use crate::api::etcd::services::watch_server::Watch;
 use crate::api::etcd::{
     Event, EventType, KeyValue, WatchCreateRequest, WatchRequest, WatchResponse,
 };
+use crate::database::successor;
 use crate::machine::query::MAX_PREVIOUS_BYTES;
-use crate::machine::{Change, ChangeBatch, Revision};
+use crate::machine::{Change, ChangeBatch, RangeQuery, Revision};
 use crate::server::connections::Usage;
 use crate::server::feed::{Feed, PROGRESS_INTERVAL};
 use crate::server::watches::WatchId;
@@ -72,7 +73,7 @@ impl Stream {
                 request = requests.message(), if has_requests => match request? {
                     Some(WatchRequest { create: Some(watch), .. }) => self.create(watch).await?,
                     Some(WatchRequest { cancel: Some(watch), .. }) => {
-                        self.cancel(watch.watch_id, 0).await?
+                        self.cancel(watch.watch_id, 0, String::new()).await?
                     }
                     Some(WatchRequest { progress: Some(_), .. }) => wants_progress = true,
                     Some(_) => return Err(errors::unsupported("this kind of request in a watch")),
@@ -80,7 +81,9 @@ impl Stream {
                 },
                 next = self.feed.next() => match next.ok_or_else(errors::stopped)? {
                     (id, Ok(batch)) => self.send_events(id, batch).await?,
-                    (id, Err(first)) => self.cancel(id, first.0.cast_signed()).await?,
+                    (id, Err(first)) => {
+                        self.cancel(id, first.0.cast_signed(), String::new()).await?
+                    }
                 },
                 _ = ticks.tick() => self.notify_of_progress().await?,
             }
@@ -100,8 +103,8 @@ impl Stream {
         }
         let range = range_of(&watch.key, &watch.range_end);
         let room = match self
-            .objection_to(&watch)
-            .map_or_else(|| self.etcd.node.handle.sleepers().reserve(&range), Err)
+            .objection_to(&watch, &range)
+            .map_or_else(|| self.etcd.node.handle.sleepers.reserve(&range), Err)
         {
             Ok(room) => room,
             Err(reason) => {
@@ -125,8 +128,8 @@ impl Stream {
         self.send(WatchResponse { created: true, ..self.response(id, revision) }).await
     }
 
-    fn objection_to(&self, watch: &WatchCreateRequest) -> Option<&'static str> {
-        if range_of(&watch.key, &watch.range_end).is_empty() {
+    fn objection_to(&self, watch: &WatchCreateRequest, range: &RangeQuery) -> Option<&'static str> {
+        if range.is_empty() {
             Some("mvcc: watcher range is empty")
         } else if watch.watch_id != 0 && self.watches.contains_key(&watch.watch_id) {
             Some("mvcc: duplicate watch ID provided on the WatchStream")
@@ -152,7 +155,12 @@ impl Stream {
         self.next_id - 1
     }
 
-    async fn cancel(&mut self, id: WatchId, compact_revision: i64) -> Result<(), Status> {
+    async fn cancel(
+        &mut self,
+        id: WatchId,
+        compact_revision: i64,
+        cancel_reason: String,
+    ) -> Result<(), Status> {
         if self.watches.remove(&id).is_none() {
             return Ok(());
         }
@@ -160,6 +168,7 @@ impl Stream {
         self.send(WatchResponse {
             canceled: true,
             compact_revision,
+            cancel_reason,
             ..self.response(id, self.revision())
         })
         .await
@@ -174,19 +183,11 @@ impl Stream {
             );
         }
         if events.iter().map(prost::Message::encoded_len).sum::<usize>() > MAX_PREVIOUS_BYTES {
-            self.watches.remove(&id);
-            self.feed.remove(id);
             let cancel_reason = format!(
                 "with `prev_kv`, the events of a revision exceed {} MiB",
                 MAX_PREVIOUS_BYTES >> 20
             );
-            return self
-                .send(WatchResponse {
-                    canceled: true,
-                    cancel_reason,
-                    ..self.response(id, self.revision())
-                })
-                .await;
+            return self.cancel(id, 0, cancel_reason).await;
         }
         events.retain(|event| !watch.filters.contains(&event.kind));
         if events.is_empty() {
@@ -206,7 +207,7 @@ impl Stream {
     }
 
     fn revision(&self) -> Revision {
-        self.etcd.node.handle.sleepers().lock().through
+        self.etcd.node.handle.sleepers.lock().through
     }
 
     fn response(&self, watch_id: WatchId, revision: Revision) -> WatchResponse {

@@ -47,8 +47,8 @@ pub(super) enum LoopInput {
 pub struct NodeHandle {
     pub(super) queue: SyncSender<LoopInput>,
     pub(super) applier: Sender<ApplyInput>,
-    pub(super) sleepers: Sleepers,
-    pub(super) reply_memory: ReplyMemory,
+    pub sleepers: Sleepers,
+    pub reply_memory: ReplyMemory,
     pub(super) applied: watch::Receiver<LogIndex>,
     pub(super) leadership: watch::Receiver<LeaderChange>,
     pub(super) snapshot_index: watch::Receiver<LogIndex>,
@@ -88,14 +88,6 @@ impl NodeHandle {
             self.queue.try_send(LoopInput::Peer(messages)),
             Err(TrySendError::Disconnected(_))
         )
-    }
-
-    pub fn reply_memory(&self) -> &ReplyMemory {
-        &self.reply_memory
-    }
-
-    pub fn sleepers(&self) -> &Sleepers {
-        &self.sleepers
     }
 
     /// Returns the term and its leader.

@@ -85,13 +85,6 @@ pub struct Applier {
     earlier: Option<MachineSnapshot>,
 }
 
-pub(super) fn command_bytes(entry: &Entry) -> u64 {
-    match &entry.payload {
-        Payload::Command(command) => command.len() as u64,
-        Payload::Noop | Payload::Membership(_) => 0,
-    }
-}
-
 impl Applier {
     /// `machine` must be new, or just opened from a checkpoint.
     pub fn new(machine: Machine, policy: SnapshotPolicy, defects: Defects) -> Applier {
@@ -165,7 +158,7 @@ impl Applier {
         while !self.must_wait()
             && let Some(Committed { entry, token, query }) = self.waiting.pop_front()
         {
-            self.log_bytes += command_bytes(&entry);
+            self.log_bytes += entry.payload.command_bytes();
             self.machine.set_local_context(LocalContext {
                 clock_ms: now_ms,
                 proposed_here: token.is_some(),

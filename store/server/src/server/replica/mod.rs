@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 use labrys_raft::{
     ChangeRefusal, Config, Defect, Defects, Effect, Entry, Input, LogIndex, Node, Recovered,
-    RefusalReason, Role, Sequence, StartError, Token,
+    RefusalReason, Sequence, StartError, Token,
 };
 
 use super::log_clock::LogClock;
@@ -26,8 +26,8 @@ use crate::client::logic::Reply;
 use crate::client::{AttemptError, Success};
 use crate::machine::{Body, Command, LeaseId, Machine, Operation, Query, Stamped, Step};
 
+use applier::reply_of;
 pub use applier::{Applier, ApplyJob, Committed, Progress};
-use applier::{command_bytes, reply_of};
 use backlog::Backlog;
 use defects::early_reply;
 pub use interface::{ClientRequest, ReplicaInput, ReplicaOutput};
@@ -121,26 +121,8 @@ impl Replica {
                 }
                 ReplicaInput::Applied(progress) => self.on_applied(progress, outputs),
                 ReplicaInput::Snapshot(event) => self.on_snapshot_event(event, outputs),
-                ReplicaInput::Request { token, request: ClientRequest::Change(change) } => {
-                    self.inputs.push(Input::ChangeMembership { token, change });
-                }
-                ReplicaInput::Request { token, request: ClientRequest::Transfer(target) } => {
-                    self.inputs.push(Input::TransferLeadership { token, target });
-                }
-                ReplicaInput::Request { token, request: ClientRequest::Read(query, mode) } => {
-                    match self.optimistic.as_ref() {
-                        Some(machine) if self.leads() => {
-                            let reply = Reply::Ok(Success::Read(machine.read(&query)));
-                            outputs.push(ReplicaOutput::Answer { token, reply });
-                        }
-                        _ => {
-                            self.reads.insert(token, query);
-                            self.inputs.push(Input::Read { token, mode });
-                        }
-                    }
-                }
-                ReplicaInput::Request { token, request: ClientRequest::Write(command) } => {
-                    self.propose(token, command, outputs);
+                ReplicaInput::Request { token, request } => {
+                    self.on_request(token, request, outputs)
                 }
             }
         }
@@ -184,6 +166,30 @@ impl Replica {
         self.effects = effects;
     }
 
+    fn on_request(
+        &mut self,
+        token: Token,
+        request: ClientRequest,
+        outputs: &mut Vec<ReplicaOutput>,
+    ) {
+        let input = match request {
+            ClientRequest::Write(command) => return self.propose(token, command, outputs),
+            ClientRequest::Change(change) => Input::ChangeMembership { token, change },
+            ClientRequest::Transfer(target) => Input::TransferLeadership { token, target },
+            ClientRequest::Read(query, mode) => {
+                if let Some(machine) = &self.optimistic
+                    && self.node.is_leader()
+                {
+                    let reply = Reply::Ok(Success::Read(machine.read(&query)));
+                    return outputs.push(ReplicaOutput::Answer { token, reply });
+                }
+                self.reads.insert(token, query);
+                Input::Read { token, mode }
+            }
+        };
+        self.inputs.push(input);
+    }
+
     fn report_persisted(&mut self) {
         if !self.backlog.is_full()
             && let Some(sequence) = self.persisted.take()
@@ -199,7 +205,7 @@ impl Replica {
                 (self.tick, self.tick_index) = (None, entry.index);
                 self.overdue.clear();
             }
-            self.backlog.add(entry.index, command_bytes(&entry));
+            self.backlog.add(entry.index, entry.payload.command_bytes());
             committed.push(Committed {
                 entry,
                 token,
@@ -212,7 +218,7 @@ impl Replica {
     fn on_applied(&mut self, progress: Progress, outputs: &mut Vec<ReplicaOutput>) {
         if progress.applied > self.progress.applied {
             self.optimistic = None;
-            self.clock.applied(self.now_ms, progress.time_ms, self.leads());
+            self.clock.applied(self.now_ms, progress.time_ms, self.node.is_leader());
             self.inputs.push(Input::Applied { index: progress.applied });
             self.snapshots.drop_received_up_to(progress.applied);
             self.backlog.applied(progress.applied);
@@ -248,11 +254,7 @@ impl Replica {
         } else {
             return None;
         };
-        self.leads().then_some(reply)
-    }
-
-    fn leads(&self) -> bool {
-        self.node.status().role == Role::Leader
+        self.node.is_leader().then_some(reply)
     }
 
     fn propose(&mut self, token: Token, mut command: Command, outputs: &mut Vec<ReplicaOutput>) {
@@ -261,117 +263,96 @@ impl Replica {
         }
         if self.defects.has(Defect::CasEvaluatedAtPropose)
             && let Operation::Transaction(transaction) = &mut command.operation
-            && self.leads()
+            && self.node.is_leader()
         {
             self.evaluate_now(transaction);
         }
         let is_put = matches!(command.operation, Operation::Step(Step::Put { .. }));
-        match self.stamped(Body::Client(command)).encode() {
-            Ok(bytes) => {
-                if self.defects.has(Defect::AsyncReplicationAck) && is_put {
-                    self.early.push(token);
-                }
-                if self.defects.has(Defect::TxnReadUncommitted) && self.leads() {
-                    self.apply_optimistically(bytes.clone());
-                }
-                self.inputs.push(Input::Propose { token, command: bytes });
-            }
-            Err(_) => {
-                let reply = Reply::failed(AttemptError::Malformed, "the command cannot be encoded");
-                outputs.push(ReplicaOutput::Answer { token, reply });
-            }
+        let command = self.stamped(Body::Client(command)).encode();
+        if self.defects.has(Defect::AsyncReplicationAck) && is_put {
+            self.early.push(token);
         }
+        if self.defects.has(Defect::TxnReadUncommitted) && self.node.is_leader() {
+            self.apply_optimistically(command.clone());
+        }
+        self.inputs.push(Input::Propose { token, command });
     }
 
     fn stamped(&self, body: Body) -> Stamped {
-        Stamped { time_ms: self.clock.stamp_ms(self.now_ms), body }
+        Stamped { time_ms: self.log_time_ms(), body }
     }
 
     /// Proposes a tick command if a client's lease is due to expire. This log entry advances the
     /// state machine's time, so that leases end even without client writes. At most one tick
     /// command is pending at a time.
     fn propose_tick(&mut self) {
-        let stamp_ms = self.clock.stamp_ms(self.now_ms);
+        let stamp_ms = self.log_time_ms();
         let due = self.progress.next_expiry.filter(|(expires_ms, _)| *expires_ms <= stamp_ms);
         let is_due = due.is_some() || !self.overdue.is_empty();
         if !is_due
             || self.tick.is_some()
             || self.tick_index > self.progress.applied
-            || !self.leads()
+            || !self.node.is_leader()
         {
             return;
         }
         if self.defects.has(Defect::LeaseRevokedByOldLeader) {
             self.overdue.extend(due.map(|(_, lease)| lease));
         }
-        if let Ok(command) = self.stamped(Body::Tick { revoked: self.overdue.clone() }).encode() {
-            // These tokens count down from the maximum, so that they do not collide with the tokens
-            // of client requests.
-            let token = Token(u64::MAX - self.ticks);
-            self.ticks += 1;
-            self.tick = Some(token);
-            self.inputs.push(Input::Propose { token, command });
-        }
+        let command = self.stamped(Body::Tick { revoked: self.overdue.clone() }).encode();
+        // These tokens count down from the maximum, so that they do not collide with the tokens
+        // of client requests.
+        let token = Token(u64::MAX - self.ticks);
+        self.ticks += 1;
+        self.tick = Some(token);
+        self.inputs.push(Input::Propose { token, command });
     }
 
     fn perform(&mut self, effect: Effect, outputs: &mut Vec<ReplicaOutput>) {
-        match effect {
-            Effect::Persist(batch) => outputs.push(ReplicaOutput::Persist(batch)),
-            Effect::Send(message) => outputs.push(ReplicaOutput::Send(message)),
-            Effect::Apply { entries } => self.apply(entries, outputs),
-            Effect::RestoreSnapshot { snapshot } => self.restore(&snapshot, outputs),
-            Effect::CompactLog { up_to } => outputs.push(ReplicaOutput::CompactLog { up_to }),
+        let output = match effect {
+            Effect::Persist(batch) => ReplicaOutput::Persist(batch),
+            Effect::Send(message) => ReplicaOutput::Send(message),
+            Effect::Apply { entries } => return self.apply(entries, outputs),
+            Effect::RestoreSnapshot { snapshot } => return self.restore(&snapshot, outputs),
+            Effect::CompactLog { up_to } => ReplicaOutput::CompactLog { up_to },
             Effect::DropSnapshots { below } => {
-                outputs.push(ReplicaOutput::Snapshot(SnapshotJob::DropBelow { index: below }));
+                ReplicaOutput::Snapshot(SnapshotJob::DropBelow { index: below })
             }
             Effect::WriteSnapshotChunk { snapshot, offset, data } => {
-                outputs.push(ReplicaOutput::Snapshot(SnapshotJob::Receive {
-                    snapshot,
-                    offset,
-                    data,
-                }));
+                ReplicaOutput::Snapshot(SnapshotJob::Receive { snapshot, offset, data })
             }
             Effect::ReadSnapshotChunk { to, index, offset, length } => {
-                outputs.push(ReplicaOutput::Snapshot(SnapshotJob::Read {
-                    to,
-                    index,
-                    offset,
-                    length,
-                }));
+                ReplicaOutput::Snapshot(SnapshotJob::Read { to, index, offset, length })
             }
             Effect::ReadReady { token, valid_until_ms, .. } => {
-                if let Some(query) = self.reads.remove(&token) {
-                    outputs.push(ReplicaOutput::Apply(ApplyJob::Read {
-                        token,
-                        query,
-                        valid_until_ms,
-                    }));
-                }
+                let Some(query) = self.reads.remove(&token) else { return };
+                ReplicaOutput::Apply(ApplyJob::Read { token, query, valid_until_ms })
             }
             Effect::TransferDone { token, leader } => {
-                let reply = Reply::Ok(Success::Transferred { leader });
-                outputs.push(ReplicaOutput::Answer { token, reply });
+                ReplicaOutput::Answer { token, reply: Reply::Ok(Success::Transferred { leader }) }
             }
             Effect::MembershipChanged { membership, .. } => {
-                outputs.push(ReplicaOutput::MembershipChanged { membership });
+                ReplicaOutput::MembershipChanged { membership }
             }
-            Effect::Refused { token, .. } if self.tick == Some(token) => self.tick = None,
+            Effect::Refused { token, .. } if self.tick == Some(token) => {
+                self.tick = None;
+                return;
+            }
             Effect::Refused { token, reason } => {
                 self.reads.remove(&token);
                 self.early.retain(|early| *early != token);
-                outputs.push(ReplicaOutput::Answer { token, reply: self.refusal(reason) });
+                ReplicaOutput::Answer { token, reply: self.refusal(reason) }
             }
             Effect::RoleChanged { term, role, leader } => {
-                outputs.push(ReplicaOutput::RoleChanged { term, role, leader });
+                ReplicaOutput::RoleChanged { term, role, leader }
             }
-            Effect::InvariantBroken { what } => {
-                outputs.push(ReplicaOutput::InvariantBroken { what })
-            }
-            Effect::RemovedFromCluster => outputs.push(ReplicaOutput::RemovedFromCluster),
+            Effect::InvariantBroken { what } => ReplicaOutput::InvariantBroken { what },
+            Effect::RemovedFromCluster => ReplicaOutput::RemovedFromCluster,
             Effect::FollowerLostLog { follower, acknowledged } => {
-                outputs.push(ReplicaOutput::FollowerLostLog { follower, acknowledged });
+                ReplicaOutput::FollowerLostLog { follower, acknowledged }
             }
-        }
+        };
+        outputs.push(output);
     }
 
     /// Returns this node's estimate of the log time.

@@ -8,7 +8,7 @@ use labrys_raft::{Defects, PersistBatch};
 
 use super::{ServerOptions, StartError};
 use crate::disk::RealDisk;
-use crate::server::data_dir::{self, DataDirError};
+use crate::server::data_dir;
 use crate::snapshots::{SnapshotStore, backup};
 use crate::wal::{Wal, WalOptions};
 
@@ -19,11 +19,7 @@ use crate::wal::{Wal, WalOptions};
 /// cluster gets in, nor does a node that has been restored from another backup, or from none.
 pub fn create_from_backup(file: &Path, options: &ServerOptions) -> Result<(), StartError> {
     let directory = &options.data_dir;
-    let failed = |source| DataDirError::Io {
-        action: "restore a backup",
-        directory: directory.clone(),
-        source,
-    };
+    let failed = data_dir::cannot("restore a backup", directory);
     if directory.try_exists().map_err(failed)? {
         return Err(failed(io::Error::other("it exists. Move it away, or name a new one")).into());
     }

@@ -91,7 +91,6 @@ impl Server {
         }
         let security = &options.security;
         options.peers.values().try_for_each(|address| Remote::new(address, security).map(drop))?;
-        let system = |action| move |source| StartError::System { action, source };
         let initial_members = if options.join { BTreeMap::new() } else { options.peers.clone() };
         let OpenedDirectory { disk: real_disk, mut identity, lock } =
             data_dir::open(&options.data_dir, id, &initial_members, options.cluster_id)?;
@@ -146,9 +145,7 @@ impl Server {
         let is_ending = Arc::clone(&ending);
         let event_handle = handle.clone();
         threads.push(spawn("snapshot", fatal_sender.clone(), move || {
-            let report = |event| event_handle.snapshot_event(event);
-            let should_continue = || !is_ending.load(Ordering::Relaxed);
-            snapshot_thread::run(id, store, &jobs, report, &should_continue).map_err(Fatal::from)
+            Ok(snapshot_thread::run(id, store, &jobs, &event_handle, &is_ending)?)
         })?);
         threads.push(spawn("apply", fatal_sender.clone(), move || Ok(apply_thread.run()?))?);
         threads.push(spawn("node", fatal_sender.clone(), move || node_loop.run())?);
@@ -258,7 +255,12 @@ fn spawn(
         let _ = fatal.send(failure);
     };
     let spawned = std::thread::Builder::new().name(format!("labrys-{name}")).spawn(run);
-    spawned.map_err(|source| StartError::System { action: "start a thread", source })
+    spawned.map_err(system("start a thread"))
+}
+
+/// Returns a function that wraps the operating system's refusal of `action`.
+fn system(action: &'static str) -> impl Fn(std::io::Error) -> StartError {
+    move |source| StartError::System { action, source }
 }
 
 fn clock(options: &ServerOptions) -> Clock {
@@ -320,7 +322,6 @@ fn listeners(
     grpc: std::net::TcpListener,
     options: &ServerOptions,
 ) -> Result<(Listener, Option<Listener>), StartError> {
-    let system = |action| move |source| StartError::System { action, source };
     let limit = connections::default_limit().map_err(system("read the file descriptor limit"))?;
     let connections = Connections::new(limit);
     let limited = |socket: std::net::TcpListener| {
@@ -357,7 +358,7 @@ async fn serve(
     let security = Arc::clone(&services.security);
     let server = security.server().map_err(|error| chain(&error))?;
     let etcd = Etcd::new(services.clone());
-    let memory = services.handle.reply_memory().clone();
+    let memory = services.handle.reply_memory.clone();
     let door = etcd.clone();
     let admit = move |call| door.admit(connections::admit_client(&security, call)?);
     server

@@ -1,12 +1,12 @@
 //! Server configuration.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::path::PathBuf;
 
 use labrys_raft::{Config, Membership, NodeId};
 
 use crate::machine::MachineOptions;
+use crate::random;
 use crate::security::Security;
 use crate::server::replica::SnapshotPolicy;
 
@@ -61,7 +61,7 @@ impl ServerOptions {
             snapshot_chunk_bytes: 1024 * 1024,
             max_pending: 8192,
             lease_reads: true,
-            incarnation: RandomState::new().build_hasher().finish(),
+            incarnation: random(),
             seed: 0,
             ..Config::new(NodeId(id), Membership::default())
         };

@@ -45,7 +45,7 @@ fn entries_wait_for_a_checkpoint_when_memory_is_full() {
         write_id: WriteId::NONE,
         operation: Operation::put("x", vec![0; 100_000]),
     });
-    let payload = Payload::Command(Stamped { time_ms: 0, body }.encode().unwrap());
+    let payload = Payload::Command(Stamped { time_ms: 0, body }.encode());
     let entries = (1..=7).map(|index| Entry {
         term: Term(1),
         index: LogIndex(index),

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use labrys_raft::{
-    Entry, LogIndex, Membership, Message, MessageBody, NodeId, Payload, ReadMode, Snapshot,
+    Entry, LogIndex, Membership, Message, MessageBody, NodeId, Payload, ReadMode, Role, Snapshot,
     SnapshotPoint, Term,
 };
 

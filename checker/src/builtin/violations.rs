@@ -10,8 +10,9 @@ use crate::types::verdict::{Anomaly, Broken, CheckVerdict, Evidence, UnknownKind
 /// Maximum number of examples per kind in the evidence. The statistics count all of them.
 const MAX_EXAMPLES: usize = 10;
 
+/// The violations of a workload, and its statistics.
 #[derive(Debug, Default)]
-pub(super) struct Violations {
+pub struct Violations {
     /// The independent key being checked.
     pub key: Option<String>,
     /// In a run of Labrys, the index of the event after which the system has recovered and the
@@ -95,14 +96,9 @@ impl Violations {
         if rank < MAX_EXAMPLES {
             let events = operations.iter().map(|operation| operation.invoke_index()).collect();
             let example = Broken {
-                anomaly,
-                name: None,
-                is_named_by_user: false,
                 key: self.key.clone(),
-                what: message.to_owned(),
-                events,
                 context,
-                follow: Vec::new(),
+                ..Broken::new(anomaly, message.to_owned(), events)
             };
             kind.examples.insert(rank, (at, example));
             kind.examples.truncate(MAX_EXAMPLES);
