@@ -93,6 +93,7 @@ pub(crate) trait AnyCalls: Sync {
     fn role(&self, call: u32) -> Option<Role<'_>>;
     fn accesses(&self, call: u32) -> Vec<Access<'_>>;
     fn step(&self, state: &State, call: u32) -> Option<State>;
+    fn revealed(&self, state: &State, call: u32) -> Option<State>;
     /// Applies the calls in `order` to the initial state, without relying on hints such as
     /// `is_pure`.
     fn replay(&self, order: &[u32], pace: &mut Pace<'_>) -> Result<Replayed, Exhausted>;
@@ -148,6 +149,10 @@ impl<M: Model> AnyCalls for Typed<'_, M> {
         // A pure call leaves the state unchanged, so share `state`. That saves an allocation, and
         // later comparisons only need to compare pointers.
         Some(if self.model.is_pure(call) { state.clone() } else { State::new(next) })
+    }
+
+    fn revealed(&self, state: &State, call: u32) -> Option<State> {
+        self.model.revealed(state.typed(), self.call(call)).map(State::new)
     }
 
     fn replay(&self, order: &[u32], pace: &mut Pace<'_>) -> Result<Replayed, Exhausted> {

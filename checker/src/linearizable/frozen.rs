@@ -6,12 +6,13 @@ use rustc_hash::FxHashMap;
 
 use super::AnyModel;
 
-/// Returns whether some result rules out a frozen store. At most four steps for each operation, and
+/// Returns whether some result rules out a frozen store. At most five steps for each operation, and
 /// usually only the first few operations are needed.
 pub(crate) fn shows_update(model: &dyn AnyModel, operations: &[Operation<'_>]) -> bool {
     let prepared = model.prepared(operations);
     let model = prepared.as_deref().unwrap_or(model);
-    let initial = model.init();
+    let unexamined = model.init();
+    let mut examined = FxHashMap::default();
     let mut calls = model.calls();
     let mut count = 0;
     let mut results = FxHashMap::default();
@@ -22,7 +23,10 @@ pub(crate) fn shows_update(model: &dyn AnyModel, operations: &[Operation<'_>]) -
         if interval.completed.is_none() {
             continue;
         }
+        let partition = model.partition(operation);
+        let initial = examined.get(&partition).unwrap_or(&unexamined).clone();
         let Some(after) = calls.step(&initial, call) else { return true };
+        examined.extend(calls.revealed(&initial, call).map(|state| (partition, state)));
         let Completion::Ok { value, .. } = operation.completion() else { continue };
         let request = (operation.f(), operation.key(), operation.value());
         let result = (value, operation.result_fields());

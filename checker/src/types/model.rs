@@ -106,6 +106,12 @@ pub trait Model: Send + Sync {
     /// Returns the state after `call`, or `None` if the call is illegal in `state`.
     fn step(&self, state: &Self::State, call: &Self::Call) -> Option<Self::State>;
 
+    /// Returns `state` with what the legal `call` reveals about its unknown parts, such as a
+    /// version, but without the call's effect. `None` means that it reveals nothing.
+    fn revealed(&self, _state: &Self::State, _call: &Self::Call) -> Option<Self::State> {
+        None
+    }
+
     /// Explains why `call` is illegal in `state`, e.g. `read 3, but the register holds 1`. Called
     /// only if [`Model::step`] returned `None`.
     fn refusal(&self, state: &Self::State, call: &Self::Call) -> String;

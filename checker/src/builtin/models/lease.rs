@@ -52,7 +52,7 @@ pub(crate) static LEASE: Declaration = Declaration {
                   also checks TTLs",
     functions: &[
         Function::call(&["grant"]),
-        Function::update(&["put"]),
+        Function::update(&["put", "write"]),
         Function::update(&["keep-alive"]).with_mode(Mode::Conditional),
         Function::update(&["revoke"]).with_mode(Mode::Conditional),
         Function::query(&["read"]),
@@ -209,7 +209,7 @@ pub(super) fn refuse_shared_leases(operations: &[Operation]) -> Result<(), Model
 /// Returns the lease in the argument of a `put`, `keep-alive` or `revoke`.
 pub(crate) fn lease_of(operation: &Operation) -> Option<i64> {
     match operation.f() {
-        "put" => match operation.value().as_sequence()? {
+        "put" | "write" => match operation.value().as_sequence()? {
             [lease, _] => lease.as_int(),
             _ => None,
         },
@@ -254,7 +254,7 @@ impl Model for Lease {
             "grant" => shape::of_result(&LEASE, operation, "[lease ttl], two numbers", |result| {
                 Some(LeaseCall::Grant(granted(result)?.0))
             }),
-            "put" => match operation.value().as_sequence() {
+            "put" | "write" => match operation.value().as_sequence() {
                 Some([Value::Int(lease), value]) if !value.is_nil() => {
                     let call = LeaseCall::Put(*lease, value.clone());
                     Ok(with_lease(operation, *lease, call))

@@ -152,7 +152,7 @@ impl KeyState {
                     self.requested_ttl_ns.max(ttl_ms.map(|ms| ms.saturating_mul(1_000_000)));
                 self.unknown_grants.extend(Span::of(operation));
             }
-            ("put", _) => self
+            ("put" | "write", _) => self
                 .put_values
                 .extend(operation.value().as_sequence().and_then(<[Value]>::last).cloned()),
             ("read", Completion::Ok { value, .. })
@@ -165,7 +165,7 @@ impl KeyState {
             _ => {}
         }
         let Some(lease) = lease_of(operation) else { return };
-        if operation.f() == "put" && !has_failed {
+        if matches!(operation.f(), "put" | "write") && !has_failed {
             if self.put_with.len() < 2 && !self.put_with.contains(&lease) {
                 self.put_with.push(lease);
             }

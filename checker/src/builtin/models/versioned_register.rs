@@ -489,6 +489,17 @@ impl Model for VersionedRegister {
         call.after.iter().try_fold(after, Versioned::assume)
     }
 
+    fn revealed(&self, state: &Versioned, call: &VersionedCall) -> Option<Versioned> {
+        let Some(written) = call.written.as_ref().filter(|_| !call.is_rejected) else {
+            return self.step(state, call);
+        };
+        // A write counts the version up, and a delete resets it.
+        let created = call.after.iter().find_map(Fact::version).filter(|_| !written.is_nil());
+        let previous = created.map(|version| Fact::Version(version - 1));
+        let mut facts = call.conditions.iter().chain(&call.before).chain(&previous);
+        facts.try_fold(state.clone(), Versioned::assume)
+    }
+
     fn refusal(&self, state: &Versioned, call: &VersionedCall) -> String {
         let holds = format!("the register holds {}", state.value);
         if state.ruled_out.is_some() {
