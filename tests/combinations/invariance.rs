@@ -275,18 +275,27 @@ fn a_pipe_changes_no_verdict_and_is_assumed_to_be_whole() {
             text.truncate(text.len() - [0, 0, 1, 9][turn % 4]);
             let user = User::with(&Files::from([("history".to_owned(), text.clone().into())]));
             let options = case.spec(style).arguments().join(" ");
-            let check = |path| {
+            let check = |input: &str| {
                 let (reader, mut writer) = std::io::pipe().unwrap();
                 writer.write_all(text.as_bytes()).unwrap();
                 drop(writer);
                 let mut command = labrys(user.directory.path(), "check");
+                let arguments = format!("{input} {options}");
                 let finished =
-                    finish(command.arg(path).args(shlex::split(&options).unwrap()).stdin(reader));
-                let details = format!("{path} {options}\n{text}\n{}", finished.printed());
+                    finish(command.args(shlex::split(&arguments).unwrap()).stdin(reader));
+                let details = format!("{arguments}\n{text}\n{}", finished.printed());
                 Checked { code: finished.code.unwrap(), details }
             };
             let of_file = check("history");
-            let of_pipe = check("-");
+            let mut of_pipe = check("-");
+            // The terminal only counts the assumptions that do not fit on their line.
+            if of_pipe
+                .details
+                .lines()
+                .any(|line| line.contains(" assumed ") && line.ends_with("more)"))
+            {
+                of_pipe = check("- --json");
+            }
             comparisons.expect_same(origin, &of_file, &of_pipe);
             for (checked, is_stated) in [(&of_file, false), (&of_pipe, of_pipe.code != USAGE)] {
                 let Checked { details, .. } = checked;

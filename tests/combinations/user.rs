@@ -18,6 +18,9 @@ pub type Complaint = String;
 
 const RENAMINGS: [&str; 4] = ["--field", "--function", "--ignore-field", "--outcome"];
 
+/// The blank in a proposal to rename a field. [`Answer::offers`] deals with those.
+const ANY_FIELD: &str = "=FIELD";
+
 /// The options that take no value.
 const FLAGS: [&str; 4] = ["--all", "--allow-vacuous", "--help", "--independent"];
 
@@ -145,7 +148,8 @@ impl Answer {
         let commands = lines().filter_map(|line| {
             line.strip_prefix("  ").or_else(|| Some(line.split_once("run: ")?.1))
         });
-        let commands = commands.filter(|command| command.starts_with("labrys check "));
+        let commands = commands
+            .filter(|command| command.starts_with("labrys check ") && !command.contains(ANY_FIELD));
         let commands: Vec<Proposal> = commands
             .map(|command| Proposal { arguments: arguments_of(command), is_complete: true })
             .collect();
@@ -153,8 +157,9 @@ impl Answer {
             return commands;
         }
         let given = options_of(&self.arguments);
-        let options: BTreeSet<Words> =
-            lines().flat_map(options_in).filter(|option| !given.contains(option)).collect();
+        let is_new =
+            |option: &Words| !given.contains(option) && !option.concat().contains(ANY_FIELD);
+        let options: BTreeSet<Words> = lines().flat_map(options_in).filter(is_new).collect();
         options
             .into_iter()
             .map(|option| Proposal {
@@ -295,6 +300,11 @@ impl User {
         excuses: &[Words],
     ) -> Result<Vec<Words>, Complaint> {
         let proposals = answer.proposals();
+        if proposals.is_empty() && answer.finished.stderr.contains("check one of them alone") {
+            let file = words(&[answer.rows[0]["file"].as_str().unwrap()]);
+            let alone = self.check([file, options_of(&answer.arguments).concat()].concat());
+            return self.take_proposal(&alone, excuses);
+        }
         let given = options_of(&answer.arguments);
         let mut taken = None;
         for Proposal { arguments, is_complete } in proposals {

@@ -208,7 +208,8 @@ fn field_advice(
          Otherwise name them as --help or a model (docs/models.md) does: {renamed}",
         run_with(&remedies, found, spec)
     );
-    remedies.retain(|remedy| matches!(remedy, Remedy::IgnoreField(_)));
+    // Fields that a model would check are never ignored without the condition above.
+    remedies.retain(|remedy| models.is_empty() && matches!(remedy, Remedy::IgnoreField(_)));
     (advice + &record, remedies)
 }
 
