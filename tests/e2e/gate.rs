@@ -93,7 +93,13 @@ fn new_and_expired_violations_fail_the_gate_and_known_ones_are_only_counted() {
     }
 
     write_waivers(directory, &new, "9999-12-31");
-    let known = gate(directory, 0, "");
+    let waivers = fs::read_to_string(directory.join("waivers.toml")).unwrap();
+    let misspelt = waivers.replace("defective/", "defect/");
+    fs::write(directory.join("waivers.toml"), waivers + &misspelt).unwrap();
+    let known = run(directory, &format!("gate gate.toml --seed {SEED} --json"))
+        .expect_code(0)
+        .expect_words(&["(waived)", "no such campaign: defect/"]);
+    let known = &known.json()["summary"];
     assert_eq!(&known["campaigns"]["defective"]["known_violations"], count);
     assert_eq!(known["campaigns"]["defective"]["new_violations"], 0);
 
