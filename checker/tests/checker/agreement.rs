@@ -64,12 +64,26 @@ fn assert_correct(ops: &[Op], algorithms: &[Algorithm], context: &str) -> Validi
         let verdict = checked(ops, algorithm);
         assert_eq!(verdict.validity, expected, "{context}: {ops:#?}");
         for (partition, evidence) in proofs(&verdict) {
-            assert_proves(ops, partition, evidence, &context);
+            let is_earliest = evidence.cut_short.is_empty();
+            if is_earliest {
+                assert_proves(ops, partition, evidence, &context);
+            } else {
+                // The polynomial algorithm cannot decide every prefix that has failed comparisons.
+                let compares_unequal = ops.iter().any(|op| matches!(op.call, Call::CasUnequal(..)));
+                assert!(
+                    partition.algorithm == "register" && compares_unequal,
+                    "{context}: {ops:#?}"
+                );
+                assert_stands_alone(ops, evidence, &context);
+            }
             for further in &partition.evidence[1..] {
                 let Evidence::NonLinearizable(further) = further else {
                     panic!("{context}: {further:?}")
                 };
-                assert!(further.prefix_end >= evidence.prefix_end, "{context}: {ops:#?}");
+                assert!(
+                    !is_earliest || further.prefix_end >= evidence.prefix_end,
+                    "{context}: {ops:#?}"
+                );
                 assert_stands_alone(ops, further, &context);
             }
         }
@@ -77,7 +91,7 @@ fn assert_correct(ops: &[Op], algorithms: &[Algorithm], context: &str) -> Validi
     expected
 }
 
-/// Asserts that the counterexample of a further anomaly is not linearizable, even if all other
+/// Asserts that the counterexample of an anomaly is not linearizable, even if all other
 /// operations may have happened or not.
 fn assert_stands_alone(ops: &[Op], evidence: &NonLinearizable, context: &str) {
     let (_, indices) = history_of(ops);

@@ -110,7 +110,7 @@ fn the_evidence_names_both_acquisitions_and_fenced_register_adds_the_checker() {
     let spec = CheckSpec { run, ..CheckSpec::of_model("fenced-register") };
     let checks = labrys_checker::check(&twice, &spec, &Context::default()).unwrap().checks;
     let names: Vec<&str> = checks.iter().map(|check| check.checker.as_str()).collect();
-    assert_eq!(names, ["linearizable", "locks-exclude", "statistics"]);
+    assert_eq!(names, ["linearizable", "locks-exclude", "operations-succeeded"]);
 }
 
 /// Simulates a linearizable lock that expires after `lifetime_per_mille` thousandths of its TTL.
