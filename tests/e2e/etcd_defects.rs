@@ -4,7 +4,7 @@ use std::fs;
 
 use labrys_prerequisites::requires;
 
-use crate::common::{Finished, INVALID, USAGE, root, run};
+use crate::common::{Finished, INVALID, UNKNOWN, USAGE, root, run};
 use crate::services::project;
 
 const CLIENTS: &str = "client = { etcd = {} }\n\
@@ -44,8 +44,12 @@ fn expect_found(campaigns: &[(String, toml::Value)]) {
     let is_missed = |(name, campaign): &&(String, toml::Value)| {
         let campaign = toml::to_string(campaign).unwrap();
         (1..=3).all(|seed| {
-            let options = format!("--defect {name} --fail-fast --seed {seed}");
-            through_etcd(&campaign, &options).code != Some(INVALID)
+            let options = format!("--defect {name} --fail-fast --swarm false --seed {seed}");
+            let finished = through_etcd(&campaign, &options);
+            // A node that has lost or repeated a change never reaches the revision of the others.
+            let has_diverged =
+                finished.code == Some(UNKNOWN) && finished.printed().contains(" has applied ");
+            finished.code != Some(INVALID) && !has_diverged
         })
     };
     let missed: Vec<&String> = campaigns.iter().filter(is_missed).map(|(name, _)| name).collect();
@@ -58,6 +62,17 @@ fn unmarked_defects_show_in_the_registers_of_etcds_api() {
     let mut campaigns = campaigns();
     campaigns.retain(|(_, campaign)| campaign.get("workload").is_none());
     expect_found(&campaigns);
+}
+
+#[requires("/dev/fuse")]
+#[test]
+#[ignore = "slow: a campaign on real nodes for each defect"]
+fn defects_of_the_simulators_campaigns_show_through_etcds_api() {
+    let campaigns: toml::Table = include_str!("etcd_campaigns.toml").parse().unwrap();
+    for campaign in campaigns.values() {
+        through_etcd(&toml::to_string(campaign).unwrap(), "--swarm false --seed 1").expect_code(0);
+    }
+    expect_found(&campaigns.into_iter().collect::<Vec<_>>());
 }
 
 #[requires("/usr/lib/python3/dist-packages/etcd3")]
