@@ -479,6 +479,7 @@ fn tested(out: &mut String, facts: &Facts<'_>) {
     out.push_str(&scope::line("properties", &properties.collect::<Vec<_>>()));
     out.push_str(&scope::line("excused", &crate::coverage::excused_errors(facts)));
     out.push_str(&scope::line("late", &crate::coverage::late_passes(facts)));
+    out.push_str(&scope::line("simulator", crate::coverage::not_simulated(facts).as_slice()));
     if !facts.faults.is_empty() {
         let of_kind = |kind: &String| {
             let faults = facts.faults.iter().filter(|fault| fault.kind == *kind);

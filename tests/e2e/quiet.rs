@@ -48,6 +48,14 @@ fn a_pass_an_unknown_and_a_series_take_a_few_lines() {
 }
 
 #[test]
+fn a_pass_names_what_the_simulator_has_faked() {
+    let directory = project(&[("size.sh", "cat /proc/self/statm")]);
+    let command = |line| run(directory.path(), &format!("sim -- {line}")).expect_code(0);
+    command("sh size.sh").expect_words(&["lacks what a program used: real resident"]);
+    assert!(!command("true").printed().contains("lacks"));
+}
+
+#[test]
 fn a_violation_says_its_sentence_once() {
     let directory = project(&[]);
     let options = "--nemesis partition=500ms --defect follower-read --test-count 3 --jobs 1";
