@@ -4,7 +4,9 @@
 use labrys_checker::CheckConfig;
 use labrys_checker::CheckSpec;
 use labrys_checker::linearizable::{Algorithm, CONFIGURATIONS_LIMIT};
-use labrys_checker::verdict::{Evidence, NonLinearizable, PartitionVerdict, Validity, Verdict};
+use labrys_checker::verdict::{
+    Evidence, ExplanationPart, NonLinearizable, PartitionVerdict, Validity, Verdict,
+};
 use labrys_history::Value;
 use labrys_seed::Seed;
 use proptest::prelude::*;
@@ -64,7 +66,8 @@ fn assert_correct(ops: &[Op], algorithms: &[Algorithm], context: &str) -> Validi
         let verdict = checked(ops, algorithm);
         assert_eq!(verdict.validity, expected, "{context}: {ops:#?}");
         for (partition, evidence) in proofs(&verdict) {
-            let is_earliest = evidence.cut_short.is_empty();
+            let is_earliest =
+                evidence.cut_short.iter().all(|cut| cut.part != ExplanationPart::ShortestPrefix);
             if is_earliest {
                 assert_proves(ops, partition, evidence, &context);
             } else {

@@ -16,6 +16,7 @@
 //! - Any operation → any other `fail`: no effect.
 //!
 //! Values cannot be nil. Initially there are no leases, unless the initial state is unknown.
+//! `write` means `put`, which the reader renames in a history with only `put` and `read`.
 //!
 //! A lease may expire at any moment, which deletes its key. A sequential specification has no
 //! notion of time, so a separate checker, [`super::LeaseTtl`], detects leases that expire too
