@@ -23,16 +23,6 @@ pub struct Budget<'a> {
     pub cancelled: Option<&'a AtomicBool>,
 }
 
-impl fmt::Debug for Budget<'_> {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter
-            .debug_struct("Budget")
-            .field("time_limit", &self.time.map(|(_, limit)| limit))
-            .field("memory_limit_bytes", &self.memory_limit_bytes)
-            .finish_non_exhaustive()
-    }
-}
-
 impl<'a> Budget<'a> {
     /// How long after the time limit a violation may still be explained.
     pub const OVERRUN: Duration = Duration::from_secs(1);
@@ -92,7 +82,6 @@ impl fmt::Display for Exhausted {
 impl std::error::Error for Exhausted {}
 
 /// Tracks one check against its budget. Shared by the searches of all partitions.
-#[derive(Debug)]
 pub struct Meter<'a> {
     budget: Budget<'a>,
     held_bytes: AtomicUsize,
@@ -151,7 +140,6 @@ impl<'a> Meter<'a> {
 }
 
 /// Amortizes clock reads: checks the time limit once per fixed amount of work.
-#[derive(Debug)]
 pub struct Pace<'m> {
     meter: &'m Meter<'m>,
     units_until_check: usize,

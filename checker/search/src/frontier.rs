@@ -156,11 +156,6 @@ pub fn has(bits: &[u64], bit: u32) -> bool {
 }
 
 #[inline]
-pub(crate) fn intersects<const W: usize>(one: &Bits<W>, other: &Bits<W>) -> bool {
-    one.iter().zip(other).any(|(one, other)| one & other != 0)
-}
-
-#[inline]
 pub(crate) fn union<const W: usize>(one: &Bits<W>, other: &Bits<W>) -> Bits<W> {
     std::array::from_fn(|word| one[word] | other[word])
 }

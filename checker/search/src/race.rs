@@ -148,7 +148,7 @@ impl Runner for Targeted<'_> {
             let target = reached + self.stride.min((self.beyond - reached) / 2).max(1);
             debug_assert!(reached < target && target < self.beyond, "a restart narrows the range");
             self.spent += self.search.configurations;
-            self.search = Search::new(self.model, self.problem, self.counted).stopping_at(target);
+            self.search = Search::new(self.model, self.problem, self.counted, target);
         }
     }
 
@@ -218,12 +218,9 @@ pub(crate) fn run(race: Race<'_>, bound: Option<u32>, limit: Turn<'_>) -> Solved
     }
     let mut is_breadth_first_deferred = matches!(algorithm, Algorithm::Auto | Algorithm::General);
     if lanes.is_empty() {
-        let search = Search::new(model, problem, counted);
-        let search = match bound {
-            Some(level) => search.stopping_at(level),
-            None => search,
-        };
-        let beyond = bound.map_or(problem.completes.len() as u32, |level| level + 1);
+        let last = problem.completes.len() as u32;
+        let search = Search::new(model, problem, counted, bound.unwrap_or(last));
+        let beyond = bound.map_or(last, |level| level + 1);
         let runner = Box::new(Targeted {
             model,
             problem,

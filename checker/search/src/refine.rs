@@ -87,7 +87,7 @@ fn longer(
     // A longer order may overuse crashed operations that the order found so far does not, so this
     // search is refined too.
     for _ in 0..ROUNDS_FOR_LONGER {
-        let mut search = Search::new(model, problem, &counted).stopping_at(level);
+        let mut search = Search::new(model, problem, &counted, level);
         let longest = match search.run(configurations, &mut account) {
             Some(Found::Nothing { level: reached, longest }) if reached == level => longest,
             _ => return None,

@@ -71,7 +71,7 @@
 //!
 //! # Unreachable calls
 //!
-//! A search has a *target* level, by default the last one. If an operation in flight completes
+//! A search has a *target* level, usually the last one. If an operation in flight completes
 //! before the target and can never become legal ([`Machine::is_unreachable`]), the configuration is
 //! not good to the target and is pruned. By the argument above with l = target, a search that
 //! misses its target proves that the target is unreachable. But it may have pruned configurations
@@ -96,8 +96,8 @@ use super::problem::{Entry, Group, NONE, Problem};
 use crate::budget::{Account, Exhausted, Meter, Pulse};
 use crate::machine::Machine;
 
-/// Number of further configurations that a search may enter after reaching its goal level, to look
-/// for a longer order to report.
+/// Number of further configurations that a search may enter after reaching its target, to look for
+/// a longer order to report.
 pub(crate) const CONFIGURATIONS_FOR_LONGER: u64 = 20_000;
 
 /// The pseudo-group that counts the uses of all uncounted groups together.
@@ -117,7 +117,7 @@ pub enum Found {
     Nothing {
         level: u32,
         /// An order that reaches `level` and does not end in a crashed operation. It is a longest
-        /// such order, unless the search was told to stop at a goal level.
+        /// such order, unless the search was told to stop at a lower target.
         longest: Vec<Taken>,
     },
     GivenUp(Exhausted),
@@ -192,9 +192,7 @@ pub(crate) struct Search<'p> {
     best: Best,
     pub furthest: u32,
     pub configurations: u64,
-    /// The level at which to stop.
-    goal: Option<u32>,
-    /// The configuration count at which to stop; set once `goal` is reached.
+    /// The configuration count at which to stop; set once `target` is reached.
     stop_at: u64,
     pub target: u32,
     /// Whether a configuration was pruned because of the target.
@@ -210,8 +208,15 @@ pub(crate) struct Search<'p> {
 }
 
 impl<'p> Search<'p> {
-    /// Creates a search that counts the uses of the `counted` groups.
-    pub fn new(model: &'p dyn Machine, problem: &'p Problem, counted: &'p [bool]) -> Self {
+    /// Creates a search that counts the uses of the `counted` groups. If `target` is not the last
+    /// level, the search stops soon after reaching it. It then reports no linearization, which is a
+    /// proof only if `target` is known to be an upper bound on the reachable level.
+    pub fn new(
+        model: &'p dyn Machine,
+        problem: &'p Problem,
+        counted: &'p [bool],
+        target: u32,
+    ) -> Self {
         assert_eq!(counted.len(), problem.groups.len());
         let counts_total = !model.is_finite();
         let words = problem.slots.div_ceil(64);
@@ -239,9 +244,8 @@ impl<'p> Search<'p> {
             best: Best::default(),
             furthest: 0,
             configurations: 0,
-            goal: None,
             stop_at: u64::MAX,
-            target: problem.completes.len() as u32,
+            target,
             has_pruned: false,
             pulse: Pulse::new(),
             next_check: 0,
@@ -251,13 +255,6 @@ impl<'p> Search<'p> {
         };
         search.arrive();
         search
-    }
-
-    /// Makes `level` the target, and the search stop soon after reaching it. It then reports no
-    /// linearization, which is a proof only if `level` is known to be an upper bound on the
-    /// reachable level.
-    pub fn stopping_at(self, level: u32) -> Self {
-        Search { goal: Some(level), target: level, ..self }
     }
 
     fn bytes(&self) -> usize {
@@ -410,7 +407,7 @@ impl<'p> Search<'p> {
             self.frames[shared.min(self.frames.len())..].iter().filter_map(|frame| frame.taken),
         );
         self.best.shared = self.frames.len();
-        if self.stop_at == u64::MAX && self.goal.is_some_and(|goal| self.level >= goal) {
+        if self.stop_at == u64::MAX && self.level >= self.target {
             self.stop_at = self.configurations + CONFIGURATIONS_FOR_LONGER;
         }
         self.best.level = self.level;

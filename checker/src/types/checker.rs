@@ -40,7 +40,7 @@ pub trait Checker: Send + Sync {
 }
 
 /// The limits and options that all checkers share.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Default)]
 pub struct Context<'a> {
     /// The time and memory limits.
     pub budget: Budget<'a>,

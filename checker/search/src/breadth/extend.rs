@@ -6,7 +6,7 @@ use crate::budget::{Account, Exhausted};
 use crate::compiled::{CallId, REFUSED, StateId};
 use crate::crashed::CrashSetId;
 use crate::frontier::{
-    Bits, Configuration, append, clear, difference, has, intersection, intersects, set, union,
+    Bits, Configuration, append, clear, difference, has, intersection, set, union,
 };
 use crate::problem::{Group, NONE};
 use crate::search::{Taken, UNCOUNTED};
@@ -141,13 +141,13 @@ impl<const W: usize> Breadth<'_, W> {
     }
 
     fn take_crashed(&mut self, from: &Configuration<W>, group: u32, step: &Move<W>, slot: u32) {
-        if intersects(&step.equal, &from.available) {
+        if intersection(&step.equal, &from.available) != [0; W] {
             return;
         }
         let Some(used) = self.with_one_more(from.used, group) else { return };
         let pure = self.options(step.next).pure;
         let is_useful = step.enables_crashed
-            || intersects(&step.enables, &from.available)
+            || intersection(&step.enables, &from.available) != [0; W]
             || difference(&pure, &from.done) != [0; W];
         if !is_useful {
             return;

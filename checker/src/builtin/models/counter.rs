@@ -229,10 +229,8 @@ fn learn((): &(), call: &CounterCall) -> Vec<Belief<i128, ()>> {
 /// returned a total.
 fn initial_totals(operations: &[Operation<'_>]) -> Vec<i64> {
     const MAX_TOTALS: usize = 64;
-    let total = |operation: &Operation<'_>| match operation.completion() {
-        Completion::Ok { value, .. }
-            if operation.f() == "read" || operation.f().ends_with("-and-get") =>
-        {
+    let total = |operation: &Operation<'_>| match operation.result() {
+        Some(value) if operation.f() == "read" || operation.f().ends_with("-and-get") => {
             value.as_sequence().and_then(<[Value]>::last).unwrap_or(value).as_int()
         }
         _ => None,

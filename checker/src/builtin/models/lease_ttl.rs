@@ -1,7 +1,7 @@
 //! [`LeaseTtl`]: checks that a lease and its key do not expire early, and that they do expire once
 //! keep-alives stop.
 //!
-//! [`crate::models::Lease`] defines the operations and checks the properties that need no clock.
+//! [`super::lease`] defines the operations and checks the properties that need no clock.
 //! This checker covers timing.
 //!
 //! # Early expiry
@@ -64,13 +64,13 @@ use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::verdict::{Anomaly, Broken, CheckVerdict, Evidence, UnknownKind, Validity};
 
 /// Maximum drift between the clocks of the harness and the nodes.
-pub const DRIFT_PERCENT: u64 = 1;
+const DRIFT_PERCENT: u64 = 1;
 
 /// How long a lease may outlive its TTL in the absence of faults.
-pub const EXPIRY_GRACE: Duration = Duration::from_secs(10);
+const EXPIRY_GRACE: Duration = Duration::from_secs(10);
 
 /// Minimum time between the two reads that prove a missing expiry.
-pub const MIN_READ_GAP: Duration = Duration::from_secs(2);
+const MIN_READ_GAP: Duration = Duration::from_secs(2);
 
 /// The checker `lease-ttl`.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,13 +1,13 @@
 //! [`LocksExclude`]: mutual exclusion of locks within their TTL.
 //!
-//! [`crate::models::FencedRegister`] defines the operations. That model lets a lock expire at any
+//! [`super::fenced_register`] defines the operations. That model lets a lock expire at any
 //! moment; this checker enforces the TTL.
 //!
 //! An `acquire` that completed `ok` is a promise, like a lease grant (see [`super::LeaseTtl`] for
 //! the soundness argument and the clock assumptions). The lock is held until its TTL, less
-//! [`super::DRIFT_PERCENT`], has passed since the **invocation**, or until a `release` with its
-//! token is invoked, unless that `release` failed. It is a violation if another process invokes an
-//! `acquire` after the holder's `acquire` completed, and succeeds while the lock is still held.
+//! `DRIFT_PERCENT`, has passed since the **invocation**, or until a `release` with its token is
+//! invoked, unless that `release` failed. It is a violation if another process invokes an `acquire`
+//! after the holder's `acquire` completed, and succeeds while the lock is still held.
 //!
 //! O(n log n) for n operations, if few processes hold a lock at a time.
 

@@ -9,7 +9,7 @@
 //! to show the version order ([`minimise`]). Each subset that it tries goes through the same
 //! isolation check as the original history.
 
-use labrys_history::{Completion, Event, EventKind, History, Operation, Value};
+use labrys_history::{Event, History, Operation, Value};
 use labrys_search::budget::Meter;
 use rustc_hash::FxHashMap;
 
@@ -144,11 +144,10 @@ impl<'h> Whole<'h> {
         let operations = history.operations();
         let mut writers = FxHashMap::default();
         for (position, operation) in (0..).zip(&operations) {
-            let has_failed = operation.completion().kind() == EventKind::Fail;
             for step in operation.value().as_sequence().unwrap_or_default() {
                 let Some((Action::Write, key, value)) = data.parts(step) else { continue };
                 let writer = writers.entry((operation.key(), key, value)).or_insert(position);
-                if !has_failed {
+                if !operation.has_failed() {
                     *writer = position;
                 }
             }
@@ -171,11 +170,7 @@ impl<'h> Whole<'h> {
             let writer = self.writers.get(&(operation.key(), key, value));
             writer.is_some_and(|writer| kept.binary_search(writer).is_err())
         };
-        let completion = operation.completion();
-        let seen: &[Value] = match completion {
-            Completion::Ok { value, .. } => value.as_sequence().unwrap_or_default(),
-            Completion::Fail { .. } | Completion::Info { .. } => &[],
-        };
+        let seen = operation.result().and_then(Value::as_sequence).unwrap_or_default();
         // A register read of a dropped value is removed entirely, from the invocation too.
         let is_removed = |position: usize| {
             let read = seen.get(position).and_then(|step| self.data.parts(step));
@@ -190,7 +185,8 @@ impl<'h> Whole<'h> {
             let steps = steps.map(|(_, step)| self.without(step, &is_left_out)).collect();
             Event { value: Value::Vector(steps), ..event.clone() }
         };
-        let ends = [Some(operation.invoke_index()), completion.index()].into_iter().flatten();
+        let ends =
+            [Some(operation.invoke_index()), operation.completion().index()].into_iter().flatten();
         ends.filter_map(|index| self.history.event(index)).map(rest_of).collect()
     }
 

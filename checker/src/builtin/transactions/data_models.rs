@@ -1,6 +1,6 @@
 //! The models `list-append` and `rw-register`: transactions on lists and on registers.
 
-use labrys_history::{Completion, MicroOp, Operation, Value};
+use labrys_history::{MicroOp, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::DataModel;
@@ -31,18 +31,13 @@ pub(crate) static RW_REGISTER: Declaration = Declaration {
     name: "rw-register",
     description: "isolation of transactions: txn [[w key value] [r key value] …]; written values \
         must be unique",
-    functions: &[Function::call(&["txn"])],
-    fields: &[],
-    keys: Keys::InArguments,
-    initial: InitialValue::Plain,
     inference: Inference::ByChecker {
         shows_earlier_state: |operations| DataModel::RwRegister.reads_unwritten(operations),
     },
-    time: Time::Ignored,
     // Transactions on registers may write a value twice, which `kv` allows but this model does not.
     detection: Detection::Never,
     property: Property::Isolation(DataModel::RwRegister),
-    not_checked: &[],
+    ..LIST_APPEND
 };
 
 /// Returns whether the operations on each independent key are transactions that append unique
@@ -96,7 +91,7 @@ impl DataModel {
             }
         }
         operations.iter().any(|operation| {
-            let Completion::Ok { value, .. } = operation.completion() else { return false };
+            let Some(value) = operation.result() else { return false };
             MicroOp::all_in(value).filter(|step| step.f == "r" && !step.value.is_nil()).any(
                 |read| {
                     let values = match self {

@@ -455,10 +455,7 @@ impl<'h> Transactions<'h> {
 
 /// Returns the micro-operations of a transaction, with their results if it committed.
 pub(super) fn steps_of<'h>(operation: &Operation<'h>) -> &'h Value {
-    match operation.completion() {
-        Completion::Ok { value, .. } => value,
-        Completion::Fail { .. } | Completion::Info { .. } => operation.value(),
-    }
+    operation.result().unwrap_or(operation.value())
 }
 
 /// Prefetches the values of `operations`, one nesting level at a time. The memory loads within a
@@ -492,10 +489,7 @@ pub(super) fn sessions_of(operations: &[Operation<'_>]) -> (Vec<u32>, usize) {
 
 /// Returns the completion time of a successful operation, and otherwise `u64::MAX`.
 pub(super) fn end_of(operation: &Operation<'_>) -> u64 {
-    match operation.completion() {
-        Completion::Ok { .. } => operation.completed_at().unwrap_or(u64::MAX),
-        Completion::Fail { .. } | Completion::Info { .. } => u64::MAX,
-    }
+    if operation.is_ok() { operation.completed_at().unwrap_or(u64::MAX) } else { u64::MAX }
 }
 
 /// Returns the elements of a list. Nil is the empty list.

@@ -117,8 +117,7 @@ impl<'h> Calls<'h> {
             if *source != INITIAL || !took_effect[position as usize] {
                 continue;
             }
-            let is_failed = matches!(operation.completion(), Completion::Fail { .. });
-            if is_failed && held[*key as usize].as_ref() != Some(&*value) {
+            if operation.has_failed() && held[*key as usize].as_ref() != Some(&*value) {
                 // The value in a failed operation's completion may not be one that it read, e.g.
                 // `false`, so ignore it.
                 *source = NONE;
@@ -208,8 +207,7 @@ impl<'h> Calls<'h> {
 
 /// Returns the key (or nil) and the value of a failed write.
 fn failed_write<'h>(operation: &Operation<'h>) -> Option<(&'h Value, &'h Value)> {
-    let is_failed = matches!(operation.completion(), Completion::Fail { .. });
-    if !is_failed || !matches!(operation.f(), "write" | "w" | "put") {
+    if !operation.has_failed() || !matches!(operation.f(), "write" | "w" | "put") {
         return None;
     }
     Some(match (operation.key(), operation.value().as_sequence()) {
