@@ -110,7 +110,8 @@ mod tests {
             )
         });
         let history = History::from_validated(events.collect());
-        let config = CheckConfig::linearizable("register", None).unwrap().with_linearization(true);
+        let mut config = CheckConfig::linearizable("register", None).unwrap();
+        config.context.linearization = true;
         let verdict = config.check(&history).unwrap();
         assert_eq!(
             linearizations(&verdict, &history),

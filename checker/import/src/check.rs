@@ -56,9 +56,9 @@ impl Check<'_> {
     /// A usage error if the history is refused, and an [undecided](Error::Undecided) one if it
     /// exceeds a limit.
     pub fn history(&self, found: &Found, on_read: impl FnOnce(&ReadReport)) -> Result<Checked> {
-        let spec = (self.spec)(found.stored_spec().map_err(usage)?);
+        let mut spec = (self.spec)(found.stored_spec().map_err(usage)?);
         let started = Instant::now();
-        let read = read(found, &spec)?.map_err(|refused| {
+        let mut read = read(found, &spec)?.map_err(|refused| {
             let (message, ignored) = refusal::of_reader(&refused, found, &spec);
             if !ignored.is_empty() {
                 self.unknown_fields.borrow_mut().push(ignored);
@@ -66,16 +66,7 @@ impl Check<'_> {
             usage(anyhow!(message))
         })?;
         on_read(&read);
-        self.judge(found, read, spec, started)
-    }
 
-    fn judge(
-        &self,
-        found: &Found,
-        mut read: ReadReport,
-        mut spec: CheckSpec,
-        started: Instant,
-    ) -> Result<Checked> {
         let paths = &found.names;
         let from_run = match &found.origin {
             Origin::Jepsen(run) => run.complete(&mut spec, &read.history),

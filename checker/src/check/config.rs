@@ -104,20 +104,6 @@ impl<'a> CheckConfig<'a> {
         self
     }
 
-    /// Sets [`Context::linearization`].
-    #[must_use]
-    pub fn with_linearization(mut self, linearization: bool) -> CheckConfig<'a> {
-        self.context.linearization = linearization;
-        self
-    }
-
-    /// Sets [`Context::all`].
-    #[must_use]
-    pub fn checking_all(mut self, all: bool) -> CheckConfig<'a> {
-        self.context.all = all;
-        self
-    }
-
     /// Runs the checkers. A checker that panics yields an unknown verdict.
     ///
     /// # Errors

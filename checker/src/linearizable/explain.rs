@@ -37,7 +37,7 @@ use crate::types::verdict::{
 /// Maximum number of steps of the longest linearization in the evidence. The last ones are kept.
 pub const STEPS_LIMIT: usize = 1_000;
 /// Maximum number of candidates in the evidence.
-pub const CANDIDATES_LIMIT: usize = 200;
+const CANDIDATES_LIMIT: usize = 200;
 
 /// Returns the evidence for an impasse of the partition with `key`. Pieces that fail are omitted
 /// and listed in `cut_short`.

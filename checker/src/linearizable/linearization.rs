@@ -6,22 +6,10 @@
 //! declaration by a model, such as its class or its pure calls, can cause a false `valid`. O(n)
 //! steps of the model.
 
-use labrys_search::budget::{Exhausted, Meter, Pace};
-
-use thiserror::Error;
+use labrys_search::budget::{Meter, Pace};
 
 use super::erased::Operations;
 use crate::types::checker::bug_report;
-
-/// Why an order does not give the verdict `valid`.
-#[derive(Debug, Error)]
-pub(crate) enum Unverified {
-    /// The order breaks this rule.
-    #[error("{}", bug_report(.0))]
-    Wrong(String),
-    #[error("{0} while the linearization was verified")]
-    Exhausted(#[from] Exhausted),
-}
 
 /// Checks that `order`, a list of positions, contains every completed operation once and every
 /// other one at most once, respects real time, and is legal in the model.
@@ -32,12 +20,16 @@ pub(crate) fn verify(
     operations: &Operations<'_>,
     order: &[u32],
     meter: &Meter<'_>,
-) -> Result<(), Unverified> {
+) -> Result<(), String> {
     let intervals = &operations.intervals;
-    labrys_search::order::verify(intervals, order).map_err(Unverified::Wrong)?;
-    operations.calls.replay(order, &mut Pace::new(meter))?.map_err(|(position, refusal)| {
+    labrys_search::order::verify(intervals, order).map_err(|problem| bug_report(&problem))?;
+    let replayed = operations
+        .calls
+        .replay(order, &mut Pace::new(meter))
+        .map_err(|exhausted| format!("{exhausted} while the linearization was verified"))?;
+    replayed.map_err(|(position, refusal)| {
         let name = intervals[position as usize].operation;
-        Unverified::Wrong(format!("operation {name} is illegal in the linearization: {refusal}"))
+        bug_report(&format!("operation {name} is illegal in the linearization: {refusal}"))
     })
 }
 
@@ -74,8 +66,7 @@ mod tests {
             &Meter::new(labrys_search::budget::Budget::unlimited()),
         ) {
             Ok(()) => String::new(),
-            Err(Unverified::Wrong(problem)) => problem,
-            Err(Unverified::Exhausted(exhausted)) => panic!("{exhausted}"),
+            Err(reason) => reason.strip_prefix(&bug_report(&"")).expect(&reason).to_owned(),
         };
         assert_eq!(problem(&[0, 2, 1]), "");
         assert_eq!(problem(&[0, 2, 1, 3]), "");

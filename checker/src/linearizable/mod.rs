@@ -33,6 +33,8 @@ mod polynomial;
 mod reason;
 pub mod removal;
 mod surviving;
+#[cfg(test)]
+mod testing;
 
 use std::collections::BTreeMap;
 
@@ -45,8 +47,10 @@ use labrys_search::solve;
 pub use crate::types::checker::Algorithm;
 pub use crate::types::interval::{Completed, Interval, interval_of};
 pub(crate) use erased::{AnyModel, Call, Erased, Operations};
-pub use explain::{CANDIDATES_LIMIT, STEPS_LIMIT};
+pub use explain::STEPS_LIMIT;
 pub use surviving::CONFIGURATIONS_LIMIT;
+#[cfg(test)]
+pub(crate) use testing::{Decision, decide, decide_erased, has_bad_read};
 
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::model::{Model, ModelError};
@@ -148,42 +152,6 @@ impl Checker for Linearizable {
 
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         Ok(verdict_of(&*self.model, || history.operations(), context)?)
-    }
-}
-
-/// The result of [`decide`].
-#[derive(Clone, Debug, PartialEq)]
-pub enum Decision {
-    /// A linearization, as operation IDs. It includes the crashed operations that took effect.
-    Linearizable(Vec<u64>),
-    /// No linearization exists.
-    NonLinearizable(Box<NonLinearizable>),
-    /// Undecided, with the reason.
-    Unknown(String),
-}
-
-/// Checks a single partition, given as calls with intervals instead of a history.
-#[must_use]
-pub fn decide<M: Model>(
-    model: &M,
-    intervals: &[Interval<M::Call>],
-    context: &Context<'_>,
-) -> Decision {
-    decide_erased(&Operations::of(model, intervals.iter().cloned()), context)
-}
-
-pub(crate) fn decide_erased(operations: &Operations<'_>, context: &Context<'_>) -> Decision {
-    let meter = Meter::new(context.budget);
-    match answer(operations, context.algorithm, &meter, Turn::UNLIMITED).outcome {
-        Outcome::Linearizable(order) => match linearization::verify(operations, &order, &meter) {
-            Ok(()) => Decision::Linearizable(operations.names(&order)),
-            Err(problem) => Decision::Unknown(problem.to_string()),
-        },
-        Outcome::NonLinearizable(impasse) => {
-            Decision::NonLinearizable(Box::new(explained(operations, None, impasse, &meter)))
-        }
-        Outcome::Unknown(reason) => Decision::Unknown(reason),
-        Outcome::TurnIsOver => Decision::Unknown(Exhausted::Steps.to_string()),
     }
 }
 
@@ -301,14 +269,6 @@ fn search(
         )),
     };
     Ok(AlgorithmResult { outcome, algorithm: solved.algorithm, statistics })
-}
-
-/// Returns whether real time alone rules out something that one of `operations` observed.
-#[cfg(test)]
-pub(crate) fn has_bad_read(operations: &Operations<'_>) -> bool {
-    let (model, intervals) = operations.erased();
-    let writes = bad_read::Writes::of(&model, &intervals);
-    (0..intervals.len() as u32).any(|position| writes.bad_reads(position).next().is_some())
 }
 
 /// Returns the evidence for an impasse of the partition with `key`.

@@ -256,9 +256,7 @@ impl Part<'_> {
                             ..self.verdict(Validity::Valid, String::new())
                         }
                     }
-                    Err(problem) => {
-                        self.verdict(Validity::Unknown(UnknownKind::Limit), problem.to_string())
-                    }
+                    Err(problem) => self.verdict(Validity::Unknown(UnknownKind::Limit), problem),
                 }
             }
             Outcome::NonLinearizable(impasse) if context.skips_explanation => {

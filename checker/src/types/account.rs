@@ -240,15 +240,6 @@ impl Gap {
     }
 }
 
-/// A number of milliseconds, shown in seconds.
-struct Seconds(u64);
-
-impl fmt::Display for Seconds {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{:.1} s", self.0 as f64 / 1e3)
-    }
-}
-
 /// `12 attempts, most often with the error "refused"`.
 impl fmt::Display for Attempts {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -339,7 +330,8 @@ impl fmt::Display for Gap {
                 let what = function
                     .as_ref()
                     .map_or("operation".to_owned(), |function| format!("`{function}`"));
-                let [duration, from, limit] = [*duration_ms, *from_ms, *limit_ms].map(Seconds);
+                let [duration, from, limit] = [*duration_ms, *from_ms, *limit_ms]
+                    .map(|ms| format!("{:.1} s", ms as f64 / 1e3));
                 write!(out, "no {what} succeeded for {duration}")?;
                 if *outages > 1 {
                     write!(out, " in {outages} outages close together")?;

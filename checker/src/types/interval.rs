@@ -13,23 +13,17 @@ pub fn interval_of<M: Model>(
     model: &M,
     operation: &Operation,
 ) -> Result<Option<Interval<M::Call>>, ModelError> {
-    let call = model.meaning(operation)?.call();
-    Ok(call.map(|(is_completed, call)| without_call(operation, is_completed).with(call)))
-}
-
-/// Returns the interval of `operation`. `is_completed` is whether the model says that the operation
-/// took effect; an `info` completion counts as crashed regardless.
-fn without_call(operation: &Operation, is_completed: bool) -> Interval<()> {
-    let is_completed = is_completed && !operation.is_unknown();
-    let end = if is_completed {
+    let Some((is_completed, call)) = model.meaning(operation)?.call() else { return Ok(None) };
+    // An `info` completion counts as crashed, whatever the model says.
+    let end = if is_completed && !operation.is_unknown() {
         operation.completed_at().zip(operation.completion().index())
     } else {
         None
     };
-    Interval {
-        call: (),
+    Ok(Some(Interval {
+        call,
         operation: operation.invoke_index(),
         invoked_at: operation.invoked_at(),
         completed: end.map(|(at, index)| Completed { at, index }),
-    }
+    }))
 }

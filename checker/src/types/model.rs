@@ -22,9 +22,8 @@
 //!
 //! Outside Labrys, use the simpler trait of `labrys-linearizability` (`sdk/rust`). To implement
 //! `Model` itself, define a state, a call with its result, [`Model::step`], and [`Model::meaning`],
-//! which turns an operation into a call. Then check histories with [`crate::Linearizable::new`], or
-//! bare intervals with [`crate::linearizable::decide`]. For a nondeterministic object, use the set
-//! of possible states as the state.
+//! which turns an operation into a call. Then check histories with [`crate::Linearizable::new`].
+//! For a nondeterministic object, use the set of possible states as the state.
 //!
 //! The optional methods declare properties that the search relies on. A wrong declaration can cause
 //! a wrong verdict, so test your model against a brute-force check.
@@ -222,7 +221,7 @@ pub enum ModelError {
     },
 }
 
-/// An error in choosing or detecting a model.
+/// An error in choosing a model.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ModelChoiceError {
     /// No model has this name.
@@ -242,26 +241,6 @@ pub enum ModelChoiceError {
         expected: String,
         /// The actual value, as EDN.
         found: String,
-    },
-    /// No model can interpret the history.
-    #[error("{}", match nearly {
-        Some(error) => error.to_string(),
-        None => format!("no model supports all of {}", functions.join(", ")),
-    })]
-    NoneMatches {
-        /// The functions of the history.
-        functions: Vec<String>,
-        /// The error of a model that supports all these functions but rejects an argument or
-        /// result.
-        nearly: Option<Box<ModelError>>,
-    },
-    /// Several models fit the history.
-    #[error("{} may be operations on {}", functions.join(" and "), models.join(" or "))]
-    SeveralMatch {
-        /// The functions of the history.
-        functions: Vec<String>,
-        /// The names of the models.
-        models: Vec<&'static str>,
     },
 }
 

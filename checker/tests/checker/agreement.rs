@@ -43,10 +43,11 @@ const ALGORITHMS: [Algorithm; 5] = [
 /// Returns the checker's verdict on `ops`.
 fn checked(ops: &[Op], algorithm: Algorithm) -> Verdict {
     let (history, _) = history_of(ops);
-    let mut config =
-        CheckConfig::linearizable("cas-register", Some(Value::Int(0))).unwrap().checking_all(true);
+    let mut config = CheckConfig::linearizable("cas-register", Some(Value::Int(0))).unwrap();
+    config.context.all = true;
+    config.context.linearization = true;
     config.context.algorithm = algorithm;
-    config.with_linearization(true).check(&history).unwrap()
+    config.check(&history).unwrap()
 }
 
 /// Returns the oracle's verdict.

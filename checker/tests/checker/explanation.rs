@@ -1,9 +1,7 @@
 //! Tests the wording of explanations. [`crate::agreement`] tests that they are true.
 
-use labrys_checker::linearizable::{
-    Algorithm, Completed, Decision, Interval, STEPS_LIMIT, decide, interval_of,
-};
-use labrys_checker::models::{Register, RegisterCall};
+use labrys_checker::linearizable::{Algorithm, STEPS_LIMIT};
+use labrys_checker::models::Register;
 use labrys_checker::verdict::{Candidate, ExplanationPart, NonLinearizable, Validity, Verdict};
 use labrys_checker::{CheckConfig, Context, Linearizable};
 use labrys_history::Value;
@@ -170,8 +168,8 @@ fn only_the_smallest_violation_is_reported_unless_all_are_requested() {
     let text = "0 inv a:r; 0 ok 9; 0 inv b:w1; 0 ok; 0 inv b:r; 0 ok 9; \
                 0 inv c:w1; 0 ok; 0 inv c:w1; 0 ok; 0 inv c:w1; 0 ok";
     let keys = |all: bool| {
-        let config =
-            CheckConfig::linearizable("register", Some(Value::Int(0))).unwrap().checking_all(all);
+        let mut config = CheckConfig::linearizable("register", Some(Value::Int(0))).unwrap();
+        config.context.all = all;
         let verdict = config.check(&mini::history(text)).unwrap();
         assert_eq!(verdict.validity, Validity::Invalid);
         let partitions = verdict.checks[0].partitions.iter();
@@ -187,18 +185,9 @@ fn only_the_smallest_violation_is_reported_unless_all_are_requested() {
 
 #[test]
 fn only_the_end_of_a_very_long_linearization_is_shown() {
-    let sequential = |number: u64, call| Interval {
-        call,
-        operation: 2 * number,
-        invoked_at: 2 * number,
-        completed: Some(Completed { at: 2 * number + 1, index: 2 * number + 1 }),
-    };
     let writes = 3 * STEPS_LIMIT as u64;
-    let mut intervals: Vec<_> =
-        (0..writes).map(|n| sequential(n, RegisterCall::Write(Value::Int(n as i64)))).collect();
-    intervals.push(sequential(writes, RegisterCall::Read(Value::Int(-1))));
-    let decision = decide(&Register::new(Value::Nil), &intervals, &Context::default());
-    let Decision::NonLinearizable(evidence) = decision else { panic!("{decision:?}") };
+    let text: String = (1..=writes).map(|n| format!("0 inv w{n}; 0 ok; ")).collect();
+    let evidence = evidence_on(&format!("{text}0 inv r; 0 ok {}", writes + 1));
     assert_eq!(evidence.longest_linearization.len(), STEPS_LIMIT);
     assert_eq!(evidence.omitted_steps, writes - STEPS_LIMIT as u64);
     assert_eq!(evidence.longest_linearization.last().unwrap().operation, 2 * (writes - 1));
@@ -209,14 +198,10 @@ fn only_the_end_of_a_very_long_linearization_is_shown() {
 fn a_linearization_is_given_as_a_witness() {
     let text = "0 inv w1; 1 inv w2; 2 inv r; 2 ok 1; 2 inv r; 2 ok 2; 3 inv w7; 3 info; 0 ok; 1 ok";
     let history = mini::history(text);
-    let operations = history.operations();
-    let model = Register::new(Value::Nil);
-    let intervals: Vec<Interval<RegisterCall>> = operations
-        .iter()
-        .map(|operation| interval_of(&model, operation).unwrap().unwrap())
-        .collect();
-    let decision = decide(&model, &intervals, &Context::default());
-    assert_eq!(decision, Decision::Linearizable(vec![0, 2, 1, 4]));
+    let context = Context { linearization: true, ..Context::default() };
+    let checker = Linearizable::new(Register::new(Value::Nil));
+    let verdict = checker.check_operations(&history.operations(), &context).unwrap();
+    assert_eq!(verdict.partitions[0].linearization, Some(vec![0, 2, 1, 4]));
 }
 
 /// Formats the configurations, with one line for each and its candidates.
@@ -272,8 +257,9 @@ fn a_valid_partition_includes_its_linearization_on_request() {
     let history =
         mini::history("0 inv a:w1; 1 inv a:r; 0 ok; 1 ok 0; 0 inv b:w1; 0 info; 1 inv b:r; 1 ok 1");
     let linearizations = |linearization: bool| {
-        let config = CheckConfig::linearizable("register", Some(Value::Int(0))).unwrap();
-        let verdict = config.with_linearization(linearization).check(&history).unwrap();
+        let mut config = CheckConfig::linearizable("register", Some(Value::Int(0))).unwrap();
+        config.context.linearization = linearization;
+        let verdict = config.check(&history).unwrap();
         let partitions = verdict.checks[0].partitions.iter();
         partitions.map(|partition| partition.linearization.clone()).collect::<Vec<_>>()
     };

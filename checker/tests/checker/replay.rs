@@ -1,7 +1,7 @@
 //! A model's optimization hints, such as `is_pure`, must not cause a false `valid` even if they are
 //! wrong: every linearization is replayed with `step` alone.
 
-use labrys_checker::linearizable::{Algorithm, Decision, decide, interval_of};
+use labrys_checker::linearizable::Algorithm;
 use labrys_checker::models::{Register, RegisterCall};
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_checker::{Class, Context, Linearizable, Meaning, Model, ModelError, Role};
@@ -85,10 +85,5 @@ fn a_false_hint_gives_unknown_with_a_bug_report() {
         );
         assert!(verdict.reason.contains("bug in the checker"), "{verdict:#?}");
         assert!(verdict.reason.contains("is illegal in the linearization"), "{verdict:#?}");
-
-        let interval = |operation| interval_of(&model(), operation).unwrap();
-        let intervals: Vec<_> = operations.iter().filter_map(interval).collect();
-        let decision = decide(&model(), &intervals, &context);
-        assert!(matches!(decision, Decision::Unknown(_)), "{hint:?}, {algorithm:?}: {decision:?}");
     }
 }

@@ -6,7 +6,7 @@ use labrys_checker::catalog::{ModelId, declarations};
 use labrys_checker::declaration::{
     Argument, DataModel, Declaration, Detection, Keys, Levels, Property,
 };
-use labrys_checker::model::{ModelChoiceError, ModelError, elements};
+use labrys_checker::model::{ModelError, elements};
 use labrys_checker::{CheckError, CheckSpec, Question};
 use labrys_history::{Event, EventKind, History, MicroOp, Operation, Value};
 
@@ -46,25 +46,9 @@ fn data_model(history: &History, sampled: usize) -> Result<DataModel, CheckError
     })
 }
 
-/// Returns the model that the operations imply.
+/// Returns the model that the operations imply. Fails unless a model recognizes their shape, or
+/// exactly one fits.
 fn detect(operations: &[Operation<'_>]) -> Result<&'static Declaration, CheckError> {
-    choose(operations).or_else(|error| {
-        if let ModelChoiceError::SeveralMatch { models, .. } = &error {
-            usage(format!("{error}. Add --model {}", models.join(" or --model ")))
-        } else if let ModelChoiceError::NoneMatches { nearly: Some(_), .. } = &error {
-            unfit(format!(
-                "cannot detect the model: {error}. Fix the history, or choose a model with --model"
-            ))
-        } else {
-            unfit(format!(
-                "cannot detect the model: {error}. Rename a function with --function NAME=FUNCTION"
-            ))
-        }
-    })
-}
-
-/// Fails unless a model recognizes the shape of the operations, or exactly one fits.
-fn choose(operations: &[Operation<'_>]) -> Result<&'static Declaration, ModelChoiceError> {
     if operations.is_empty() {
         return Ok(ModelId::Register.declaration());
     }
@@ -83,20 +67,31 @@ fn choose(operations: &[Operation<'_>]) -> Result<&'static Declaration, ModelCho
         match sample.interpret(model) {
             Ok(()) if only_if(operations) => fitting.push((model, yields_to)),
             Ok(()) => {}
-            Err(error) => nearly = nearly.or(Some(Box::new(error))),
+            Err(error) => nearly = nearly.or(Some(error)),
         }
     }
     let fits = |model: &&Declaration| fitting.iter().any(|(other, _)| other == model);
     let preferred = fitting.iter().filter(|(_, yields_to)| !yields_to.iter().any(fits));
     let preferred: Vec<&'static Declaration> = preferred.map(|(model, _)| *model).collect();
-    let functions = sample.functions.iter().map(|&f| f.to_owned()).collect();
-    match preferred.as_slice() {
-        [] => Err(ModelChoiceError::NoneMatches { functions, nearly }),
-        [model] => Ok(model),
-        _ => Err(ModelChoiceError::SeveralMatch {
-            functions,
-            models: preferred.iter().map(|model| model.name).collect(),
-        }),
+    match (preferred.as_slice(), nearly) {
+        ([model], _) => Ok(model),
+        ([], Some(error)) => unfit(format!(
+            "cannot detect the model: {error}. Fix the history, or choose a model with --model"
+        )),
+        ([], None) => unfit(format!(
+            "cannot detect the model: no model supports all of {}. Rename a function with \
+             --function NAME=FUNCTION",
+            sample.functions.join(", ")
+        )),
+        (several, _) => {
+            let names: Vec<&str> = several.iter().map(|model| model.name).collect();
+            usage(format!(
+                "{} may be operations on {}. Add --model {}",
+                sample.functions.join(" and "),
+                names.join(" or "),
+                names.join(" or --model ")
+            ))
+        }
     }
 }
 

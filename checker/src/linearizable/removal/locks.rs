@@ -64,13 +64,8 @@ pub(super) fn of_lock<C>(
             bonds.extend([(acquisition, release), (release, acquisition)]);
         }
     }
-    let mut denied = Observers::default();
-    for (position, role) in (0..).zip(roles) {
-        if *role == Role::Denied {
-            denied.add(position, &intervals[position as usize]);
-        }
-    }
-    denied.sort();
+    let denials = (0..).zip(roles).filter(|(_, role)| **role == Role::Denied);
+    let denied = Observers::of(intervals, denials.map(|(position, _)| position));
     for (position, role) in (0..).zip(roles) {
         if matches!(role, Role::Acquire(..)) {
             let released = release_of[position as usize]

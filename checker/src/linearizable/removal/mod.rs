@@ -279,6 +279,13 @@ struct Observers {
 }
 
 impl Observers {
+    fn of<C>(intervals: &[Interval<C>], positions: impl Iterator<Item = u32>) -> Observers {
+        let mut observers = Observers::default();
+        positions.for_each(|position| observers.add(position, &intervals[position as usize]));
+        observers.sort();
+        observers
+    }
+
     fn add<C>(&mut self, position: u32, interval: &Interval<C>) {
         match interval.completed {
             Some(completed) => self.completed.push((interval.invoked_at, completed.at, position)),

@@ -94,8 +94,8 @@ impl OnValue {
     ) -> Option<()> {
         let interval = |position: &u32| &intervals[*position as usize];
         let found = self.observers.iter().filter(|(_, is_found)| *is_found);
-        let found = sorted(intervals, found.map(|&(position, _)| position));
-        let removes = sorted(intervals, self.removes.iter().copied());
+        let found = Observers::of(intervals, found.map(|&(position, _)| position));
+        let removes = Observers::of(intervals, self.removes.iter().copied());
         let changes = Writes::from_intervals(self.adds.iter().chain(&self.removes).map(interval));
         let removals = Writes::from_intervals(self.removes.iter().map(interval));
         for &add in &self.adds {
@@ -119,11 +119,4 @@ impl OnValue {
         }
         Some(())
     }
-}
-
-fn sorted<C>(intervals: &[Interval<C>], positions: impl Iterator<Item = u32>) -> Observers {
-    let mut observers = Observers::default();
-    positions.for_each(|position| observers.add(position, &intervals[position as usize]));
-    observers.sort();
-    observers
 }

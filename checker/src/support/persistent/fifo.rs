@@ -10,19 +10,8 @@ use super::hash_of;
 /// odd, and hence invertible modulo 2^64, so that the first element can be subtracted.
 const BASE: u64 = 0x9e37_79b9_7f4a_7c15;
 /// The inverse of [`BASE`] modulo 2^64.
-const INVERSE: u64 = inverse(BASE);
-
-/// Returns the inverse of an odd number modulo 2^64 by Newton's iteration, which doubles the
-/// correct bits in each step.
-const fn inverse(number: u64) -> u64 {
-    let mut inverse = number;
-    let mut step = 0;
-    while step < 6 {
-        inverse = inverse.wrapping_mul(2_u64.wrapping_sub(number.wrapping_mul(inverse)));
-        step += 1;
-    }
-    inverse
-}
+const INVERSE: u64 = 0xf1de_83e1_9937_733d;
+const _: () = assert!(BASE.wrapping_mul(INVERSE) == 1);
 
 /// A queue whose versions share their elements.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -21,12 +21,10 @@ pub use chain::Chain;
 pub use entries::Entries;
 pub use fifo::Fifo;
 
-use std::hash::{Hash, Hasher};
+use std::hash::{BuildHasher, Hash};
 
-use rustc_hash::FxHasher;
+use rustc_hash::FxBuildHasher;
 
 fn hash_of(value: &impl Hash) -> u64 {
-    let mut hasher = FxHasher::default();
-    value.hash(&mut hasher);
-    hasher.finish()
+    FxBuildHasher.hash_one(value)
 }
