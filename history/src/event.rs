@@ -285,11 +285,6 @@ impl Draft {
         }
     }
 
-    /// Creates the invocation of `f` by client `process`.
-    pub fn invoke(process: u64, f: impl Into<Text>, value: Value) -> Draft {
-        Draft::new(Process::Client(process), EventKind::Invoke, f, value)
-    }
-
     /// Creates a completion with the process, function and key of `invocation`.
     #[must_use]
     pub fn completion(invocation: &Event, kind: EventKind, value: Value) -> Draft {

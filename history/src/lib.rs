@@ -75,4 +75,4 @@ pub use remedy::{Refusal, Remedy};
 pub use source::{Part, Source};
 pub use validate::Problem;
 pub use value::{MAX_DEPTH, Value};
-pub use write::{WriteError, write_edn, write_history, write_json_lines};
+pub use write::{write_edn, write_history, write_json_lines};

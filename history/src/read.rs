@@ -4,7 +4,6 @@
 //! Otherwise reading fails. `docs/formats.md` has the rules. The whole text is in memory, but no
 //! syntax tree is built. Linear in the length of the text, unless events must be sorted.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::io::Read;
 use std::ops::Range;
@@ -84,7 +83,7 @@ pub fn read_bytes(
     options: &ReadOptions,
 ) -> Result<ReadReport, ReadError> {
     let mut input = Input::default();
-    input.append(bytes.into(), file.as_ref(), options)?;
+    input.append(bytes.to_vec(), file.as_ref(), options)?;
     input.read(options)
 }
 
@@ -101,8 +100,7 @@ pub fn read_start(file: &File, limit_bytes: usize) -> Result<Vec<u8>, ReadError>
     let read = std::fs::File::open(&file.path)
         .and_then(|source| source.take(compressed_bytes).read_to_end(&mut bytes));
     read.map_err(|source| ReadError::Io { file: file.name.clone(), source })?;
-    let content = decompress(bytes.into(), limit_bytes);
-    content.map(Cow::into_owned).map_err(|message| malformed_file(&file.name, message))
+    decompress(bytes, limit_bytes).map_err(|message| malformed_file(&file.name, message))
 }
 
 /// Returns the error for a file that cannot be decoded as a whole.
@@ -126,19 +124,19 @@ pub fn read_value(text: &str) -> Result<Value, String> {
 
 /// The decompressed files, concatenated, so that an offset identifies a position in any of them.
 #[derive(Default)]
-pub struct Input<'a> {
-    text: Cow<'a, [u8]>,
+pub struct Input {
+    text: Vec<u8>,
     is_piped: bool,
     files: Vec<(PathBuf, Range<usize>)>,
 }
 
-impl<'a> Input<'a> {
+impl Input {
     /// Loads the parts of one history, such as the logs of its clients or rotated logs, without
     /// parsing them.
     ///
     /// # Errors
     /// Fails if a file cannot be read or decompressed, or is too large.
-    pub fn load(files: &[File], options: &ReadOptions) -> Result<Input<'a>, ReadError> {
+    pub fn load(files: &[File], options: &ReadOptions) -> Result<Input, ReadError> {
         let mut input = Input::default();
         for File { name, path } in files {
             let is_stdin = path == Path::new("-");
@@ -153,7 +151,7 @@ impl<'a> Input<'a> {
                     .and_then(|source| source.take(limit_bytes).read_to_end(&mut bytes))
             };
             loaded.map_err(|source| ReadError::Io { file: file.to_owned(), source })?;
-            input.append(bytes.into(), file, options)?;
+            input.append(bytes, file, options)?;
         }
         Ok(input)
     }
@@ -186,7 +184,7 @@ impl<'a> Input<'a> {
 
     fn append(
         &mut self,
-        bytes: Cow<'a, [u8]>,
+        bytes: Vec<u8>,
         file: &Path,
         options: &ReadOptions,
     ) -> Result<(), ReadError> {
@@ -209,7 +207,7 @@ impl<'a> Input<'a> {
         if start == 0 {
             self.text = text;
         } else {
-            self.text.to_mut().extend_from_slice(&text);
+            self.text.extend(text);
         }
         self.files.push((file.to_owned(), start..self.text.len()));
         Ok(())
@@ -366,7 +364,7 @@ pub(crate) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn new(input: &'a Input<'_>, options: &'a ReadOptions, used: &'a Used) -> Reader<'a> {
+    fn new(input: &'a Input, options: &'a ReadOptions, used: &'a Used) -> Reader<'a> {
         Reader {
             text: &input.text,
             range: 0..0,

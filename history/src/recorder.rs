@@ -12,7 +12,6 @@
 //! `record` is synchronous and O(length of the line). It takes well under a microsecond unless the
 //! disk is behind, so async tasks may call it.
 
-use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -186,12 +185,6 @@ impl Recorder {
 impl Drop for Recorder {
     fn drop(&mut self) {
         self.stop();
-    }
-}
-
-impl fmt::Debug for Recorder {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Recorder").field("path", &self.shared.path).finish_non_exhaustive()
     }
 }
 

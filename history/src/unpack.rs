@@ -1,6 +1,5 @@
 //! Decodes gzip, Zstandard and UTF-16, each recognized by its first bytes.
 
-use std::borrow::Cow;
 use std::io::Read;
 use std::path::Path;
 
@@ -47,26 +46,25 @@ pub(crate) fn check_is_text(content: &[u8], name: &Path) -> Result<(), String> {
 }
 
 /// Converts UTF-16 to UTF-8. Returns any other text as it is.
-pub(crate) fn decode_utf_16(content: Cow<'_, [u8]>) -> Result<Cow<'_, [u8]>, String> {
+pub(crate) fn decode_utf_16(content: Vec<u8>) -> Result<Vec<u8>, String> {
     let Some(bytes) = content.strip_prefix(UTF_16) else { return Ok(content) };
     let unit = |bytes: &[u8]| u16::from_le_bytes([bytes[0], bytes.get(1).copied().unwrap_or(0)]);
     let text = String::from_utf16(&bytes.chunks(2).map(unit).collect::<Vec<u16>>());
-    Ok(text.map_err(|error| format!("expected UTF-16: {error}"))?.into_bytes().into())
+    Ok(text.map_err(|error| format!("expected UTF-16: {error}"))?.into_bytes())
 }
 
 /// Decodes gzip and zstd, but stops soon after `limit_bytes`. Returns any other file as it is.
-pub(crate) fn decompress(file: Cow<'_, [u8]>, limit_bytes: usize) -> Result<Cow<'_, [u8]>, String> {
+pub(crate) fn decompress(file: Vec<u8>, limit_bytes: usize) -> Result<Vec<u8>, String> {
     if file.starts_with(GZIP) {
         let mut text = Vec::new();
         let mut decoder = MultiGzDecoder::new(&*file).take((limit_bytes as u64).saturating_add(1));
         decoder
             .read_to_end(&mut text)
             .map_err(|error| format!("expected a whole gzip file: {error}"))?;
-        Ok(text.into())
+        Ok(text)
     } else if file.starts_with(ZSTD) {
-        Ok(unpack_zstd(&file, limit_bytes)
-            .map_err(|error| format!("expected a whole zstd file: {error}"))?
-            .into())
+        unpack_zstd(&file, limit_bytes)
+            .map_err(|error| format!("expected a whole zstd file: {error}"))
     } else {
         Ok(file)
     }

@@ -11,73 +11,8 @@ use crate::{Event, EventKind, Process, Text};
 
 /// An event that violates an invariant.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Problem {
-    /// A completion without a pending invocation.
-    #[error(
-        "process {process} completes `{f}` with `{kind}`, but has no open operation; expected its \
-         `invoke` before"
-    )]
-    UnmatchedCompletion {
-        /// The process.
-        process: Process,
-        /// The function of the completion.
-        f: Text,
-        /// `ok`, `fail` or `info`.
-        kind: EventKind,
-    },
-    /// A completion whose function differs from that of the pending invocation.
-    #[error(
-        "process {process} completes `{f}`, but its open operation is the `{open_f}` of event \
-         {open_index}; expected a completion of that"
-    )]
-    WrongCompletion {
-        /// The process.
-        process: Process,
-        /// The function of the completion.
-        f: Text,
-        /// The function of the pending operation.
-        open_f: Text,
-        /// The index of its invocation.
-        open_index: u64,
-    },
-    /// An invocation by a process that already has a pending operation.
-    #[error(
-        "process {process} invokes `{f}` while its `{open_f}` of event {open_index} is still \
-         open; expected the completion of that first"
-    )]
-    TwoOpenOperations {
-        /// The process.
-        process: Process,
-        /// The function of the second operation.
-        f: Text,
-        /// The function of the pending operation.
-        open_f: Text,
-        /// The index of its invocation.
-        open_index: u64,
-    },
-    /// A timestamp that is earlier than the previous one.
-    #[error(
-        "time goes backwards, from {previous_ns} ns to {time_ns} ns; expected events in order of \
-         time"
-    )]
-    TimeBackwards {
-        /// The time of the event.
-        time_ns: u64,
-        /// The time of the event before it.
-        previous_ns: u64,
-    },
-    /// An index that is not greater than the previous one.
-    #[error(
-        "index {index} follows index {previous}; expected every event to have a greater index \
-         than the one before"
-    )]
-    IndexRepeated {
-        /// The index of the event.
-        index: u64,
-        /// The index of the event before it.
-        previous: u64,
-    },
-}
+#[error("{0}")]
+pub struct Problem(String);
 
 /// The state for validating the next event.
 #[derive(Debug, Default)]
@@ -101,20 +36,24 @@ impl Validator {
     /// Validates `event`. If it completes an operation, returns the number of invocations before
     /// that one. On an error, the state is unchanged.
     pub(crate) fn accept(&mut self, event: &Event) -> Result<Option<usize>, Problem> {
-        if let Some((index, time_ns)) = self.last {
-            if event.index <= index {
-                return Err(Problem::IndexRepeated { index: event.index, previous: index });
+        let Event { index, time_ns, .. } = *event;
+        if let Some((previous, previous_ns)) = self.last {
+            if index <= previous {
+                return Err(Problem(format!(
+                    "index {index} follows index {previous}; expected every event to have a \
+                     greater index than the one before"
+                )));
             }
-            if event.time_ns < time_ns {
-                return Err(Problem::TimeBackwards {
-                    time_ns: event.time_ns,
-                    previous_ns: time_ns,
-                });
+            if time_ns < previous_ns {
+                return Err(Problem(format!(
+                    "time goes backwards, from {previous_ns} ns to {time_ns} ns; expected events \
+                     in order of time"
+                )));
             }
         }
         let completed =
             if event.process.is_client() { self.accept_operation(event)? } else { None };
-        self.last = Some((event.index, event.time_ns));
+        self.last = Some((index, time_ns));
         Ok(completed)
     }
 
@@ -127,24 +66,26 @@ impl Validator {
                 self.invocations += 1;
                 Ok(None)
             }
-            Entry::Vacant(slot) => Err(Problem::UnmatchedCompletion {
-                process: slot.into_key(),
-                f: f.clone(),
-                kind: *kind,
-            }),
+            Entry::Vacant(_) => Err(Problem(format!(
+                "process {process} completes `{f}` with `{kind}`, but has no open operation; \
+                 expected its `invoke` before"
+            ))),
             Entry::Occupied(open) if !is_invocation && open.get().f == *f => {
                 Ok(Some(open.remove().number))
             }
             Entry::Occupied(open) => {
-                let process = process.clone();
-                let f = f.clone();
-                let open_f = open.get().f.clone();
-                let open_index = open.get().index;
-                Err(if is_invocation {
-                    Problem::TwoOpenOperations { process, f, open_f, open_index }
+                let Pending { f: open_f, index: open_index, .. } = open.get();
+                Err(Problem(if is_invocation {
+                    format!(
+                        "process {process} invokes `{f}` while its `{open_f}` of event \
+                         {open_index} is still open; expected the completion of that first"
+                    )
                 } else {
-                    Problem::WrongCompletion { process, f, open_f, open_index }
-                })
+                    format!(
+                        "process {process} completes `{f}`, but its open operation is the \
+                         `{open_f}` of event {open_index}; expected a completion of that"
+                    )
+                }))
             }
         }
     }

@@ -75,19 +75,9 @@ impl Value {
         })
     }
 
-    /// Creates a list.
-    pub fn list(elements: impl Into<Items<Value>>) -> Value {
-        Value::List(elements.into())
-    }
-
     /// Creates a vector.
     pub fn vector(elements: impl Into<Items<Value>>) -> Value {
         Value::Vector(elements.into())
-    }
-
-    /// Creates a set, and keeps the order of the elements.
-    pub fn set(elements: impl Into<Items<Value>>) -> Value {
-        Value::Set(elements.into())
     }
 
     /// Creates a map, and keeps the order of the entries.

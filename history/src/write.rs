@@ -3,25 +3,20 @@
 
 use std::io::{self, BufWriter, Write};
 
-use thiserror::Error;
-
 use crate::{Event, Format, History, edn};
 
 /// The buffer size that triggers a write.
 const CHUNK_BYTES: usize = 64 * 1024;
 
-/// Why a history could not be written.
-#[derive(Debug, Error)]
-pub enum WriteError {
-    /// The format is read-only.
-    #[error(
-        "{0} is a read-only format. Use one of {names}",
-        names = Format::names(Format::WRITABLE)
-    )]
-    ReadOnly(Format),
-    /// Writing failed.
-    #[error(transparent)]
-    Io(#[from] io::Error),
+impl Format {
+    /// Fails unless this is one of [`Format::WRITABLE`].
+    pub fn check_writable(self) -> io::Result<()> {
+        if Format::WRITABLE.contains(&self) {
+            return Ok(());
+        }
+        let names = Format::names(Format::WRITABLE);
+        Err(io::Error::other(format!("{self} is a read-only format. Use one of {names}")))
+    }
 }
 
 /// Writes `history` in one of [`Format::WRITABLE`]. Returns one-line notes about anything that was
@@ -30,25 +25,22 @@ pub fn write_history(
     out: &mut dyn Write,
     history: &History,
     format: Format,
-) -> Result<Vec<String>, WriteError> {
+) -> io::Result<Vec<String>> {
+    format.check_writable()?;
     let mut notes = Vec::new();
-    match format {
-        Format::JsonLines => write_json_lines(out, history.events())?,
-        Format::Edn => {
-            write_edn(out, history.events())?;
-            let keyed = history.events().iter().filter(|event| event.key.is_some()).count();
-            if keyed > 0 {
-                notes.push(format!(
-                    "{keyed} events have a key, which EDN stores in the value as [key value]"
-                ));
-            }
-            if history.events().iter().any(|event| edn::with_keywords(event).is_some()) {
-                notes.push(
-                    "the names of micro-operations became keywords, as Elle needs them".to_owned(),
-                );
-            }
-        }
-        _ => return Err(WriteError::ReadOnly(format)),
+    if format == Format::JsonLines {
+        write_json_lines(out, history.events())?;
+        return Ok(notes);
+    }
+    write_edn(out, history.events())?;
+    let keyed = history.events().iter().filter(|event| event.key.is_some()).count();
+    if keyed > 0 {
+        notes.push(format!(
+            "{keyed} events have a key, which EDN stores in the value as [key value]"
+        ));
+    }
+    if history.events().iter().any(|event| edn::with_keywords(event).is_some()) {
+        notes.push("the names of micro-operations became keywords, as Elle needs them".to_owned());
     }
     Ok(notes)
 }

@@ -11,7 +11,6 @@ use crate::describe::shortened;
 use crate::page::encoded_path;
 use crate::page::sections::head;
 use crate::plots::{LINES, SHADES, mesh, picture, seconds, text as text_style};
-use crate::report::ReportError;
 
 /// Minimum number of invalid continuations with a fault, against none without it, for the fault to
 /// count as needed. If it made no difference, all five would fall on its side at most once in 32
@@ -187,7 +186,7 @@ impl Cause {
     }
 
     /// Plots how often the violation still occurs, over the time at which all faults end.
-    pub(crate) fn svg(&self) -> Result<String, ReportError> {
+    pub(crate) fn svg(&self) -> String {
         let title = "Runs that still fail if all faults end at this time";
         let last_ns = self.curve.iter().map(|point| point.0).fold(self.shown_ns, u64::max);
         let end_s = seconds(last_ns).max(0.001) * 1.02;

@@ -8,11 +8,10 @@ use plotters::coord::types::RangedCoordf64;
 use crate::describe::shortened;
 use crate::facts::Facts;
 use crate::plots::{LINES, Line, Panel, WIDTH_PX, chart, draw_lines, picture, seconds};
-use crate::report::ReportError;
 
-pub(crate) fn svg(facts: &Facts<'_>) -> Result<Option<String>, ReportError> {
+pub(crate) fn svg(facts: &Facts<'_>) -> Option<String> {
     if facts.clocks.is_empty() {
-        return Ok(None);
+        return None;
     }
     let offsets = || facts.clocks.values().flatten().map(|(_, offset_us)| *offset_us as f64 / 1e6);
     let lowest = offsets().fold(0.0, f64::min);
@@ -39,7 +38,7 @@ pub(crate) fn svg(facts: &Facts<'_>) -> Result<Option<String>, ReportError> {
             let mut chart = chart(area, facts, &panel, scale)?;
             draw_lines(area, &mut chart, facts.clocks.iter().enumerate().map(line).collect(), 70)
         });
-    picture.map(Some)
+    Some(picture)
 }
 
 /// Reduces a series to the lowest and the highest offset in each of about as many parts as the plot

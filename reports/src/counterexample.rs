@@ -134,7 +134,7 @@ impl Columns {
 /// An operation that was still open at the end of the shortest non-linearizable prefix gets an
 /// `:info` completion. The result is still a counterexample, because it is not linearizable whether
 /// or not that operation takes effect.
-pub fn standalone(minimal: &MinimalHistory, history: &History) -> std::io::Result<String> {
+pub fn standalone(minimal: &MinimalHistory, history: &History) -> String {
     let operations = history.operations();
     let mut events: Vec<Event> = Vec::new();
     let mut open: Vec<Event> = Vec::new();
@@ -163,13 +163,14 @@ pub fn standalone(minimal: &MinimalHistory, history: &History) -> std::io::Resul
     text_of(&events, history.notation())
 }
 
-fn text_of(events: &[Event], notation: Notation) -> std::io::Result<String> {
+fn text_of(events: &[Event], notation: Notation) -> String {
     let mut bytes = Vec::new();
-    match notation {
-        Notation::Edn => write_edn(&mut bytes, events)?,
-        Notation::Json => write_json_lines(&mut bytes, events)?,
-    }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    let written = match notation {
+        Notation::Edn => write_edn(&mut bytes, events),
+        Notation::Json => write_json_lines(&mut bytes, events),
+    };
+    written.expect("writing to memory cannot fail");
+    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// Returns the language of a Markdown code block that holds a history.
@@ -183,47 +184,39 @@ fn language(notation: Notation) -> &'static str {
 /// Returns a Markdown section for the first partition that has a minimal counterexample: the
 /// explanation, the diagram, and the [`standalone`] history. Returns `None` if no partition has
 /// one.
-pub fn markdown(
-    title: &str,
-    verdict: &Verdict,
-    history: &History,
-) -> std::io::Result<Option<String>> {
+pub fn markdown(title: &str, verdict: &Verdict, history: &History) -> Option<String> {
     let partitions = verdict.checks.iter().flat_map(|check| &check.partitions);
-    let found = partitions.flat_map(|partition| &partition.evidence).find_map(|evidence| {
-        let Evidence::NonLinearizable(proof) = evidence else { return None };
-        Some((proof, proof.minimal.as_ref()?))
-    });
-    let Some((proof, minimal)) = found else { return Ok(None) };
-    Ok(Some(format!(
+    let (proof, minimal) =
+        partitions.flat_map(|partition| &partition.evidence).find_map(|evidence| {
+            let Evidence::NonLinearizable(proof) = evidence else { return None };
+            Some((proof, proof.minimal.as_ref()?))
+        })?;
+    Some(format!(
         "## {}\n\n{}\n\n{}, of {} in the history:\n\n{}\n{}\n",
         escape(title),
         escape(&shortened(&proof.what, REASON_LIMIT)),
         escape(&caption(minimal)),
         history.operations().len(),
         code_block("text", &diagram(minimal, proof.operation, history)),
-        code_block(language(history.notation()), &standalone(minimal, history)?)
-    )))
+        code_block(language(history.notation()), &standalone(minimal, history))
+    ))
 }
 
 /// Like [`markdown`], for transactions of `history` that violate an isolation level.
-pub fn markdown_of_transactions(
-    title: &str,
-    found: &Counterexample,
-    history: &History,
-) -> std::io::Result<String> {
+pub fn markdown_of_transactions(title: &str, found: &Counterexample, history: &History) -> String {
     let number = found.history.operations().len();
     let all = history.operations().len();
     let why = evidence_text(&[&found.evidence], &found.history);
-    Ok(format!(
+    format!(
         "## {}\n\n{number} of {all} transactions, without their reads of other transactions:\n\n\
          {}\n{}\n",
         escape(title),
         code_block("text", &why),
         code_block(
             language(history.notation()),
-            &text_of(found.history.events(), history.notation())?
+            &text_of(found.history.events(), history.notation())
         )
-    ))
+    )
 }
 
 #[cfg(test)]
@@ -302,7 +295,7 @@ mod tests {
     #[test]
     fn the_edn_history_ends_with_info_for_open_operations() {
         let (minimal, history) = stale_read();
-        let text = standalone(&minimal, &history).unwrap();
+        let text = standalone(&minimal, &history);
         let report =
             labrys_history::read_bytes(text.as_bytes(), "x.edn", &Default::default()).unwrap();
         let kinds: Vec<EventKind> =

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hdrhistogram::Histogram;
 use labrys_checker::verdict::{Evidence, Validity, Verdict};
-use labrys_history::{Completion, EventKind, Operation};
+use labrys_history::{Completion, Event, EventKind, Operation};
 
 use crate::Inputs;
 use crate::describe::{Times, display_key, display_name, shortened};
-use crate::faults::{Clocks, Fault, Leader, Observation, during, faults, observations, unquoted};
+use crate::faults::{Clocks, Fault, Leader, during, faults, observations, unquoted};
 use crate::lanes::Lanes;
 use crate::nodes::Nodes;
 use crate::proof::{Proof, Statement, leading_check, statements};
@@ -52,7 +52,8 @@ pub(crate) struct Facts<'a> {
     /// Fault kinds, sorted by name. The timeline's data refers to a kind by its index in this list.
     pub fault_kinds: Vec<String>,
     pub leaders: Vec<Leader>,
-    pub observations: Vec<Observation>,
+    /// The observer's events that no other part of the report shows.
+    pub observations: Vec<&'a Event>,
     pub clocks: Clocks,
     pub functions: BTreeMap<String, FunctionFacts>,
     /// In order of first appearance in the history.

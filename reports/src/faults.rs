@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use labrys_checker::observer::{self, Observation as Seen};
+use labrys_checker::observer::{self, Observation};
 use labrys_history::{Event, History, Process, Value};
 
 use crate::describe::display_name;
@@ -119,16 +119,6 @@ pub(crate) struct Leader {
     pub term: Option<u64>,
 }
 
-/// An observer event that is neither a leader nor a clock offset.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Observation {
-    pub time_ns: u64,
-    pub index: u64,
-    /// `exit`, `invariant`, `digest`, …
-    pub what: String,
-    pub detail: String,
-}
-
 /// Formats a value, without quotes if it is a string.
 pub(crate) fn unquoted(value: &Value) -> String {
     value.as_text().map_or_else(|| value.to_string(), str::to_owned)
@@ -232,7 +222,7 @@ fn update(fault: &mut Fault, event: &Event) {
     for (from, to) in cut_links(value) {
         fault.cut.insert((display_name(unquoted(from)), display_name(unquoted(to))));
     }
-    if let Some(Value::Bool(took_effect)) = value.get("took_effect").or_else(|| value.get("bit")) {
+    if let Some(Value::Bool(took_effect)) = value.get("took_effect") {
         fault.took_effect = Some(fault.took_effect == Some(true) || *took_effect);
     }
     if let Some(evidence) = value.get("evidence").filter(|evidence| !evidence.is_nil()) {
@@ -273,32 +263,27 @@ pub(crate) type Clocks = BTreeMap<String, Vec<(u64, i64)>>;
 
 /// Splits the observer's events into observed leaders, clock offsets and other observations, each
 /// in time order.
-pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<Observation>) {
+pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<&Event>) {
     let mut leaders = Vec::new();
     let mut clocks = Clocks::new();
     let mut others = Vec::new();
     for (event, seen) in observer::observations(history) {
         let time_ns = event.time_ns;
-        if let Seen::Leader { node, term } = seen {
+        if let Observation::Leader { node, term } = seen {
             leaders.push(Leader { time_ns, node: display_name(node), term: Some(term) });
-        } else if let Seen::Primary { node } = seen {
+        } else if let Observation::Primary { node } = seen {
             leaders.push(Leader { time_ns, node: display_name(node), term: None });
-        } else if let Seen::Clock { node, offset_us } = seen {
+        } else if let Observation::Clock { node, offset_us } = seen {
             clocks.entry(node).or_default().push((time_ns, offset_us));
         } else if !matches!(
             seen,
-            Seen::Role { .. } | Seen::RunStarted { .. } | Seen::Planned(_) | Seen::Assertion { .. }
+            Observation::Role { .. }
+                | Observation::RunStarted { .. }
+                | Observation::Planned(_)
+                | Observation::Assertion { .. }
         ) {
             // Other parts of the report show the exceptions.
-            let error =
-                event.error().map(|error| format!(" ({})", unquoted(error))).unwrap_or_default();
-            let detail = format!("{}{error}", unquoted(&event.value));
-            others.push(Observation {
-                time_ns,
-                index: event.index,
-                what: display_name(&*event.f),
-                detail,
-            });
+            others.push(event);
         }
     }
     (leaders, clocks, others)
@@ -322,7 +307,7 @@ mod tests {
         let [apply, undo] = ["apply", "undo"].map(|action| ("action", Value::from(action)));
         let history = History::from_validated(vec![
             event(10, "partition", &[id.clone(), apply.clone(), what.clone()]),
-            event(12, "partition", &[id.clone(), apply, ("bit", Value::Bool(false))]),
+            event(12, "partition", &[id.clone(), apply, ("took_effect", Value::Bool(false))]),
             event(50, "partition", &[id.clone(), undo.clone(), ("took_effect", Value::Bool(true))]),
             event(55, "partition", &[id, undo, ("evidence", Value::from("12 packets dropped"))]),
         ]);

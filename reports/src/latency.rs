@@ -17,7 +17,6 @@ use crate::plots::{
     Area, Error, LINES, Line, OUTCOME_COLOURS, Panel, WIDTH_PX, chart, draw_lines, picture,
     rounded, seconds, seconds_range, text,
 };
-use crate::report::ReportError;
 
 const SCATTER_HEIGHT_PX: u32 = 330;
 const QUANTILES_HEIGHT_PX: u32 = 230;
@@ -38,7 +37,7 @@ struct Point {
     outcome: usize,
 }
 
-pub(crate) fn svg(facts: &Facts<'_>) -> Result<String, ReportError> {
+pub(crate) fn svg(facts: &Facts<'_>) -> String {
     let points = points(facts);
     let range = latency_range(&points);
     let height_px = SCATTER_HEIGHT_PX + QUANTILES_HEIGHT_PX;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_checker::observer::{Observation, groups, observations};
-use labrys_history::{Completion, Event, History, Operation, Value};
+use labrys_history::{Event, History, Operation, Value};
 use labrys_sort::SharedSort as _;
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -60,6 +60,28 @@ pub(crate) struct Node {
 }
 
 impl Node {
+    /// Describes the node during an interval: `leader of term 3, cut off from n3 n4 n5, then
+    /// down`. Empty if nothing is known.
+    pub fn describe(&self, from_ns: u64, to_ns: u64) -> String {
+        let mut spans: Vec<&Span> = self.during(from_ns, to_ns).take(6).collect();
+        spans.shared_sort_by_key(|span| span.from_ns.max(from_ns));
+        let is_role = |span: &&Span| {
+            span.from_ns <= from_ns && matches!(span.state, State::Leader | State::Down)
+        };
+        let role = (!self.name.starts_with(&self.role) && !spans.iter().any(is_role))
+            .then(|| self.role.clone());
+        let label = |span: &&Span| {
+            format!("{}{}", if span.from_ns > from_ns { "then " } else { "" }, span.label)
+        };
+        let end =
+            spans.last().filter(|span| span.to_ns < to_ns).and_then(|span| match span.state {
+                State::Down => Some("then restarted".to_owned()),
+                State::CutOff => Some("then reconnected".to_owned()),
+                State::Leader | State::Paused => None,
+            });
+        role.into_iter().chain(spans.iter().map(label)).chain(end).collect::<Vec<_>>().join(", ")
+    }
+
     /// Returns the spans that overlap the interval.
     pub fn during(&self, from_ns: u64, to_ns: u64) -> impl Iterator<Item = &Span> {
         self.spans.iter().filter(move |span| span.from_ns <= to_ns && span.to_ns >= from_ns)
@@ -118,28 +140,6 @@ impl Nodes {
     /// Returns the node that served the operation at `position`.
     pub fn serving(&self, position: usize) -> Option<&Node> {
         self.list.get(usize::from((*self.of_operation.get(position)?)?))
-    }
-
-    /// Describes a node during an interval: `leader of term 3, cut off from n3 n4 n5, then
-    /// down`. Empty if nothing is known.
-    pub fn describe(&self, node: &Node, from_ns: u64, to_ns: u64) -> String {
-        let mut spans: Vec<&Span> = node.during(from_ns, to_ns).take(6).collect();
-        spans.shared_sort_by_key(|span| span.from_ns.max(from_ns));
-        let is_role = |span: &&Span| {
-            span.from_ns <= from_ns && matches!(span.state, State::Leader | State::Down)
-        };
-        let role = (!node.name.starts_with(&node.role) && !spans.iter().any(is_role))
-            .then(|| node.role.clone());
-        let label = |span: &&Span| {
-            format!("{}{}", if span.from_ns > from_ns { "then " } else { "" }, span.label)
-        };
-        let end =
-            spans.last().filter(|span| span.to_ns < to_ns).and_then(|span| match span.state {
-                State::Down => Some("then restarted".to_owned()),
-                State::CutOff => Some("then reconnected".to_owned()),
-                State::Leader | State::Paused => None,
-            });
-        role.into_iter().chain(spans.iter().map(label)).chain(end).collect::<Vec<_>>().join(", ")
     }
 
     fn position(&self, name: &str) -> Option<usize> {
@@ -217,10 +217,11 @@ impl Nodes {
 
     /// Returns the start of the first operation after `time_ns` that a node has served.
     fn next_success_ns(&self, facts: &Facts<'_>, position: usize, time_ns: u64) -> Option<u64> {
-        let served = facts.operations.iter().zip(&self.of_operation).filter(|(operation, node)| {
-            **node == Some(position as u8)
-                && matches!(operation.completion(), Completion::Ok { .. })
-        });
+        let served = facts
+            .operations
+            .iter()
+            .zip(&self.of_operation)
+            .filter(|(operation, node)| **node == Some(position as u8) && operation.is_ok());
         served.map(|(operation, _)| operation.invoke_time_ns()).find(|start_ns| *start_ns > time_ns)
     }
 

@@ -189,8 +189,7 @@ fn is_shown(
         return false;
     }
     let end_ns = operation.completion().time_ns().unwrap_or(u64::MAX);
-    let is_open = matches!(operation.completion(), Completion::Info { .. });
-    let overlaps = end_ns >= scale.from_ns || (is_open && role != Role::Context);
+    let overlaps = end_ns >= scale.from_ns || (operation.is_unknown() && role != Role::Context);
     let key = violation.and_then(|violation| violation.key.as_ref());
     overlaps && key.is_none_or(|key| operation.key().is_some_and(|own| display_key(own) == *key))
 }

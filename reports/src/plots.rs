@@ -13,7 +13,6 @@ use plotters::prelude::*;
 use crate::describe::{count, shortened};
 use crate::facts::Facts;
 use crate::faults::Fault;
-use crate::report::ReportError;
 
 pub(crate) const WIDTH_PX: u32 = 1100;
 /// Margin around a panel.
@@ -94,18 +93,18 @@ pub(crate) type Error = DrawingAreaErrorKind<std::io::Error>;
 
 /// Runs `draw` and returns the SVG, with an accessible title and a dark theme.
 pub(crate) fn picture(
-    name: &'static str,
+    name: &str,
     height_px: u32,
     title: &str,
     description: &str,
     draw: impl Fn(&Area<'_>) -> Result<(), Error>,
-) -> Result<String, ReportError> {
+) -> String {
     let mut svg = String::new();
-    let drawn = {
+    {
         let area = SVGBackend::with_string(&mut svg, (WIDTH_PX, height_px)).into_drawing_area();
-        area.fill(&BACKGROUND).and_then(|()| draw(&area)).and_then(|()| area.present())
-    };
-    drawn.map_err(|error| ReportError::Plot { plot: name, detail: error.to_string() })?;
+        let drawn = area.fill(&BACKGROUND).and_then(|()| draw(&area)).and_then(|()| area.present());
+        drawn.expect("drawing into a string needs no file and no font");
+    }
     let class = format!("{name}-plot");
     let mut style = String::from("@media (prefers-color-scheme:dark){");
     for (light, dark) in DARK {
@@ -120,7 +119,7 @@ pub(crate) fn picture(
         format!("<svg class=\"{class}\" role=\"img\" aria-label=\"{title}: {description}\" ");
     let svg = svg.replacen("<svg ", &head, 1);
     let (opening, rest) = svg.split_at(svg.find('>').map_or(0, |position| position + 1));
-    Ok(format!("{opening}<title>{title}</title><style>{style}</style>{rest}"))
+    format!("{opening}<title>{title}</title><style>{style}</style>{rest}")
 }
 
 /// A part of a plot with its own axes.

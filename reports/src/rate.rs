@@ -9,7 +9,6 @@ use crate::plots::{
     Area, Error, LINES, Line, OUTCOME_COLOURS, Panel, chart, draw_lines, picture, seconds,
     seconds_range, step,
 };
-use crate::report::ReportError;
 
 const PANEL_HEIGHT_PX: u32 = 230;
 /// Maximum number of time windows.
@@ -17,7 +16,7 @@ const WINDOWS: f64 = 120.0;
 /// Maximum number of functions that get a line. More would be indistinguishable.
 const FUNCTIONS_LIMIT: usize = 6;
 
-pub(crate) fn svg(facts: &Facts<'_>) -> Result<String, ReportError> {
+pub(crate) fn svg(facts: &Facts<'_>) -> String {
     let description = "by outcome above, by function below, faults shaded";
     picture(
         "rate",

@@ -11,25 +11,12 @@ use crate::cause::Cause;
 use crate::facts::Facts;
 use crate::{Inputs, clock, latency, page, picture, rate, total};
 
-/// An error from rendering or writing a report.
+/// A file or the directory of a report could not be written.
 #[derive(Debug, Error)]
-pub enum ReportError {
-    /// A file or the directory could not be written.
-    #[error("{path}: cannot write the report: {source}")]
-    Write {
-        /// The file or directory.
-        path: PathBuf,
-        /// The underlying I/O error.
-        source: io::Error,
-    },
-    /// The plotting library failed, which indicates a bug in Labrys.
-    #[error("cannot draw the {plot} plot: {detail}")]
-    Plot {
-        /// The name of the plot.
-        plot: &'static str,
-        /// The library's error message.
-        detail: String,
-    },
+#[error("{path}: cannot write the report: {source}")]
+pub struct ReportError {
+    path: PathBuf,
+    source: io::Error,
 }
 
 /// The files of a report, in memory.
@@ -52,20 +39,20 @@ pub struct Rendered {
 }
 
 /// Renders a report in memory.
-pub fn render(inputs: &Inputs<'_>) -> Result<Rendered, ReportError> {
+pub fn render(inputs: &Inputs<'_>) -> Rendered {
     let _notation = inputs.history.notation().enter();
     let facts = Facts::of(*inputs);
     let mut rendered = Rendered {
         index_html: String::new(),
         timeline_svg: picture::svg(&facts),
-        latency_svg: latency::svg(&facts)?,
-        rate_svg: rate::svg(&facts)?,
-        clock_svg: clock::svg(&facts)?,
-        total_svg: total::svg(&facts)?,
-        cause_svg: inputs.run.cause.as_ref().map(Cause::svg).transpose()?,
+        latency_svg: latency::svg(&facts),
+        rate_svg: rate::svg(&facts),
+        clock_svg: clock::svg(&facts),
+        total_svg: total::svg(&facts),
+        cause_svg: inputs.run.cause.as_ref().map(Cause::svg),
     };
     rendered.index_html = page::html(&facts, &rendered);
-    Ok(rendered)
+    rendered
 }
 
 /// Renders a report into `directory` and returns the path of the page. Creates the directory if
@@ -74,8 +61,8 @@ pub fn render(inputs: &Inputs<'_>) -> Result<Rendered, ReportError> {
 /// # Errors
 /// Fails if `directory` is a symbolic link, or a file cannot be written.
 pub fn write(directory: &Path, inputs: &Inputs<'_>) -> Result<PathBuf, ReportError> {
-    let rendered = render(inputs)?;
-    let failed = |path: &Path, source| ReportError::Write { path: path.to_owned(), source };
+    let rendered = render(inputs);
+    let failed = |path: &Path, source| ReportError { path: path.to_owned(), source };
     fs::create_dir(directory).map_err(|source| failed(directory, source))?;
     let files = [
         ("index.html", Some(&rendered.index_html)),

@@ -315,18 +315,13 @@ fn served(out: &mut String, facts: &Facts<'_>, proof: &Proof) {
         let Some(node) = facts.nodes.serving(shown.position) else { continue };
         let operation = &facts.operations[shown.position];
         let from_ns = operation.invoke_time_ns();
-        let state = facts.nodes.describe(
-            node,
-            from_ns,
-            operation.completion().time_ns().unwrap_or(from_ns),
-        );
+        let state = node.describe(from_ns, operation.completion().time_ns().unwrap_or(from_ns));
         let server = if state.is_empty() {
             node.name.clone()
         } else {
             format!("{} ({})", node.name, one_line(&state))
         };
-        let has_responded = matches!(operation.completion(), labrys_history::Completion::Ok { .. });
-        let server = server + if has_responded { " served" } else { " was sent" };
+        let server = server + if operation.is_ok() { " served" } else { " was sent" };
         let index = format!("#{}", operation.invoke_index());
         match groups.iter_mut().find(|(known, _)| *known == server) {
             Some((_, indices)) => indices.push(index),

@@ -9,19 +9,18 @@ use plotters::prelude::*;
 
 use crate::facts::Facts;
 use crate::plots::{OUTCOME_COLOURS, Panel, chart, picture, rounded, seconds, seconds_range};
-use crate::report::ReportError;
 
 /// Reads that fall into the same cell of this grid share one point. That bounds the size of the
 /// SVG.
 const GRID: (f64, f64) = (250.0, 40.0);
 
 /// Returns `None` unless the history has transfers and reads of balances.
-pub(crate) fn svg(facts: &Facts<'_>) -> Result<Option<String>, ReportError> {
+pub(crate) fn svg(facts: &Facts<'_>) -> Option<String> {
     if !facts.functions.contains_key("transfer") {
-        return Ok(None);
+        return None;
     }
     let totals: Vec<(f64, f64)> = facts.operations.iter().filter_map(total).collect();
-    let Some(&(_, first)) = totals.first() else { return Ok(None) };
+    let &(_, first) = totals.first()?;
     let (lowest, highest) =
         totals.iter().fold((first, first), |(low, high), &(_, y)| (low.min(y), high.max(y)));
     let margin = ((highest - lowest) * 0.1).max(1.0).max(first.abs() * 1e-9);
@@ -49,7 +48,7 @@ pub(crate) fn svg(facts: &Facts<'_>) -> Result<Option<String>, ReportError> {
         };
         chart.draw_series(points.iter().map(point)).map(drop)
     });
-    picture.map(Some)
+    Some(picture)
 }
 
 /// Returns the time and the sum of a successful read of balances.

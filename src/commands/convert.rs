@@ -6,14 +6,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, bail, ensure};
-use labrys_history::{
-    Format, History, ReadOptions, ReadReport, WriteError, read_history, write_history,
-};
+use labrys_history::{Format, History, ReadOptions, ReadReport, read_history, write_history};
 use labrys_import::memory::memory_budget_bytes;
 
 use crate::commands::format_named;
 use crate::commands::reading::Reading;
-use crate::exit::{ENVIRONMENT, Failure, Outcome, USAGE};
+use crate::exit::{ENVIRONMENT, Failure, Outcome};
 
 const EXAMPLES: &str = "Examples:
   labrys convert history.jsonl history.edn                    for Knossos, Elle and elle-cli
@@ -65,10 +63,10 @@ pub fn run(arguments: &Arguments) -> Outcome {
     let notes = match target.write(&report.history, format) {
         Ok(notes) => notes,
         // The pipe was closed, e.g. by `| head`.
-        Err(WriteError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(0),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(0),
         Err(error) => {
-            let code = if matches!(error, WriteError::Io(_)) { ENVIRONMENT } else { USAGE };
-            return Err(Failure { code, error: anyhow!(error).context(format!("writing {name}")) });
+            let error = anyhow!(error).context(format!("writing {name}"));
+            return Err(Failure { code: ENVIRONMENT, error });
         }
     };
     let events = report.history.events().len();
@@ -93,7 +91,7 @@ fn format_of_target(arguments: &Arguments) -> anyhow::Result<Format> {
     let Some(format) = format else {
         bail!("{}: the format is missing. Add --to FORMAT: {names}", arguments.target.display())
     };
-    ensure!(Format::WRITABLE.contains(&format), WriteError::ReadOnly(format));
+    format.check_writable()?;
     Ok(format)
 }
 
@@ -147,7 +145,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    fn write(&self, history: &History, format: Format) -> Result<Vec<String>, WriteError> {
+    fn write(&self, history: &History, format: Format) -> io::Result<Vec<String>> {
         match self {
             Target::StandardOutput => write_history(&mut io::stdout().lock(), history, format),
             Target::Special(path) => {

@@ -182,16 +182,9 @@ impl Registry {
 
     /// Returns the variables and values of the secrets that are removed wherever they occur.
     fn literals(&self) -> impl Iterator<Item = (&String, &String)> {
-        let is_url_password = |variable: &str| variable[PREFIX.len()..].starts_with(URL_PASSWORD);
         self.0
             .iter()
-            .filter(move |(variable, value)| !is_url_password(variable) && is_distinctive(value))
-    }
-
-    /// Returns whether the value of `variable` is removed from output.
-    fn is_removed(&self, variable: &str) -> bool {
-        variable[PREFIX.len()..].starts_with(URL_PASSWORD)
-            || self.literals().any(|(literal, _)| literal == variable)
+            .filter(|(variable, value)| !is_url_password(variable) && is_distinctive(value))
     }
 
     fn conceal(&self, text: &str) -> String {
@@ -226,7 +219,7 @@ impl Registry {
             let missing =
                 || format!("a secret is missing. Set the environment variable {variable}");
             let value = self.0.get(variable).ok_or_else(missing)?;
-            if !value.is_empty() && !self.is_removed(variable) {
+            if !value.is_empty() && !is_url_password(variable) && !is_distinctive(value) {
                 return Err(not_distinctive(variable));
             }
             revealed.extend([&rest[..start], value]);
@@ -271,6 +264,10 @@ impl Registry {
         }
         Ok(())
     }
+}
+
+fn is_url_password(variable: &str) -> bool {
+    variable[PREFIX.len()..].starts_with(URL_PASSWORD)
 }
 
 fn is_distinctive(value: &str) -> bool {

@@ -37,7 +37,7 @@ pub fn memory_limit_bytes(spec: &CheckSpec) -> usize {
 /// A file that was loaded, but is no history.
 pub struct Refused {
     pub error: ReadError,
-    pub input: Input<'static>,
+    pub input: Input,
 }
 
 /// Reads a history within the limits of `spec`. Exceeding a limit gives the exit code of an unknown

@@ -93,7 +93,7 @@ struct Trial {
 
 impl Trial {
     /// Reads `input` with `remedies`, and adds those of further refusals.
-    fn of(mut remedies: Vec<Remedy>, input: &Input<'_>, spec: &CheckSpec) -> Trial {
+    fn of(mut remedies: Vec<Remedy>, input: &Input, spec: &CheckSpec) -> Trial {
         let mut trials = 0;
         loop {
             let mut options = spec.read.clone();
@@ -169,7 +169,7 @@ fn command_advice(remedies: &[Remedy], found: &Found, spec: &CheckSpec) -> Strin
 fn field_advice(
     fields: &BTreeSet<Text>,
     offset: usize,
-    input: &Input<'_>,
+    input: &Input,
     found: &Found,
     spec: &CheckSpec,
 ) -> (String, Vec<Remedy>) {
@@ -237,7 +237,7 @@ fn any_of(models: &BTreeSet<&str>) -> String {
 fn model_advice(
     model: &str,
     fields: &BTreeSet<Text>,
-    input: &Input<'_>,
+    input: &Input,
     found: &Found,
     spec: &CheckSpec,
 ) -> String {
@@ -284,12 +284,12 @@ fn is_on_disk(found: &Found) -> bool {
     found.files.iter().all(|file| file.path.is_file())
 }
 
-fn outline_at(input: &Input<'_>, offset: Option<usize>) -> Option<Outline> {
+fn outline_at(input: &Input, offset: Option<usize>) -> Option<Outline> {
     Outline::of(input.file_at(offset.unwrap_or(0)))
 }
 
 /// Returns a paragraph with the record at `offset`, or else with the first.
-fn record_paragraph(input: &Input<'_>, offset: Option<usize>, outline: &Outline) -> String {
+fn record_paragraph(input: &Input, offset: Option<usize>, outline: &Outline) -> String {
     let record = offset.and_then(|offset| record_at(input.text().get(offset..)?, outline));
     let label = if record.is_some() { "your record" } else { "first record" };
     let record = shortened(&record.unwrap_or_else(|| outline.first.to_string()), 240);
@@ -297,19 +297,14 @@ fn record_paragraph(input: &Input<'_>, offset: Option<usize>, outline: &Outline)
 }
 
 /// Returns the end of a message that has a command. The skeleton of a filter would bury that.
-fn shown_record(input: &Input<'_>, offset: Option<usize>) -> String {
+fn shown_record(input: &Input, offset: Option<usize>) -> String {
     let Some(outline) = outline_at(input, offset) else { return String::new() };
     record_paragraph(input, offset, &outline)
         + "\nIf no option fits, convert the records with a filter (docs/formats.md#filters)."
 }
 
 /// Returns the end of a message about a record that no option repairs.
-fn filter_advice(
-    input: &Input<'_>,
-    offset: Option<usize>,
-    found: &Found,
-    spec: &CheckSpec,
-) -> String {
+fn filter_advice(input: &Input, offset: Option<usize>, found: &Found, spec: &CheckSpec) -> String {
     let (Origin::Unknown, Some(outline)) = (&found.origin, outline_at(input, offset)) else {
         return String::new();
     };

@@ -19,13 +19,13 @@ use rand::Rng as _;
 use crate::call::{Call, Function, PlannedOutcome, Response, SimulatedObject};
 use crate::recipe::Recipe;
 
-/// A queued element. Times are logical: see `Queue::now`.
+/// A queued element. Times are logical: see `Queue::invoked`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Element {
     value: i64,
-    invoked: u64,
+    invoked: usize,
     /// The time at which its enqueue completed; `None` if the enqueue is pending or crashed.
-    inserted: Option<u64>,
+    inserted: Option<usize>,
 }
 
 /// The progress of the violation.
@@ -36,7 +36,7 @@ enum ViolationStage {
     /// The violation starts after this many invocations.
     From(usize),
     /// Element a is held back.
-    Holding { value: i64, inserted: u64 },
+    Holding { value: i64, inserted: usize },
     /// Dequeue number `by` has removed element b.
     Overtaken { value: i64, by: usize },
     /// Element a goes to the next dequeue that is invoked.
@@ -51,10 +51,8 @@ pub(crate) struct Queue {
     elements: VecDeque<Element>,
     /// The value of the most recent enqueue.
     last_unique_value: i64,
-    /// The value and invocation time of each pending enqueue.
-    open: Vec<(i64, u64)>,
-    /// The logical time: the number of invocations, effects and completions so far.
-    now: u64,
+    /// The logical time: the number of invocations so far.
+    invoked: usize,
     crashed_per_mille: u32,
     stage: ViolationStage,
 }
@@ -64,17 +62,10 @@ impl Queue {
         Queue {
             elements: VecDeque::new(),
             last_unique_value: 0,
-            open: Vec::new(),
-            now: 0,
+            invoked: 0,
             crashed_per_mille: recipe.crashed_per_mille,
             stage: recipe.prepared_from().map_or(ViolationStage::Never, ViolationStage::From),
         }
-    }
-
-    fn insert(&mut self, value: i64) {
-        let invoked =
-            self.open.iter().find(|(open, _)| *open == value).map_or(0, |(_, invoked)| *invoked);
-        self.elements.push_back(Element { value, invoked, inserted: None });
     }
 
     fn dequeue(&mut self, by: usize) -> Response {
@@ -95,10 +86,10 @@ impl Queue {
 
     /// Starts to hold back the front element, once the violation is due and its enqueue has
     /// completed.
-    fn hold(&mut self, invoked: usize) {
+    fn hold(&mut self) {
         let ViolationStage::From(from) = self.stage else { return };
         if let Some(&Element { value, inserted: Some(inserted), .. }) = self.elements.front()
-            && invoked >= from
+            && self.invoked >= from
         {
             self.elements.pop_front();
             self.stage = ViolationStage::Holding { value, inserted };
@@ -108,11 +99,10 @@ impl Queue {
 
 impl SimulatedObject for Queue {
     fn invoke(&mut self, number: usize, rng: &mut Rng) -> Call {
-        self.now += 1;
-        self.hold(number);
+        self.invoked = number;
+        self.hold();
         let function = if rng.random_bool(0.5) {
             self.last_unique_value += 1;
-            self.open.push((self.last_unique_value, self.now));
             Function::Enqueue(self.last_unique_value)
         } else {
             if let ViolationStage::Releasing { value } = self.stage {
@@ -126,10 +116,12 @@ impl SimulatedObject for Queue {
     }
 
     fn take_effect(&mut self, call: &Call) -> Response {
-        self.now += 1;
         match call.function {
             Function::Enqueue(value) => {
-                self.insert(value);
+                // An element whose enqueue has already timed out does not count as overtaking.
+                let is_late = call.outcome == PlannedOutcome::CrashesBeforeEffect;
+                let invoked = if is_late { 0 } else { call.number };
+                self.elements.push_back(Element { value, invoked, inserted: None });
                 Response::Done
             }
             _ => self.dequeue(call.number),
@@ -137,15 +129,10 @@ impl SimulatedObject for Queue {
     }
 
     fn complete(&mut self, call: &Call) {
-        self.now += 1;
-        if let Function::Enqueue(value) = call.function {
-            self.open.retain(|(open, _)| *open != value);
-            let mut elements = self.elements.iter_mut().rev();
-            if call.outcome == PlannedOutcome::Completes
-                && let Some(element) = elements.find(|element| element.value == value)
-            {
-                element.inserted = Some(self.now);
-            }
+        if let (Function::Enqueue(value), PlannedOutcome::Completes) = (call.function, call.outcome)
+            && let Some(element) = self.elements.iter_mut().rfind(|element| element.value == value)
+        {
+            element.inserted = Some(self.invoked);
         }
         if let ViolationStage::Overtaken { value, by } = self.stage
             && by == call.number

@@ -8,7 +8,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
 use labrys_history::{
-    Clock, Draft, EventKind, MonotonicClock, ReadOptions, Recorder, Value, read_history,
+    Clock, Draft, EventKind, MonotonicClock, Process, ReadOptions, Recorder, Value, read_history,
 };
 
 const FILE_VARIABLE: &str = "LABRYS_HISTORY_CRASH_TEST_FILE";
@@ -24,8 +24,14 @@ fn child_that_records_until_it_is_killed() {
     let recorder = Recorder::create(path, MonotonicClock::start()).unwrap();
     let mut report = std::io::stdout().lock();
     for number in 0.. {
-        let invocation =
-            recorder.record(Draft::invoke(number % 5, "write", Value::Int(number as i64))).unwrap();
+        let invocation = recorder
+            .record(Draft::new(
+                Process::Client(number % 5),
+                EventKind::Invoke,
+                "write",
+                Value::Int(number as i64),
+            ))
+            .unwrap();
         let completion = Draft::completion(&invocation, EventKind::Ok, invocation.value.clone());
         let completion = recorder.record(completion).unwrap();
         if number % 64 == 0 {
@@ -95,7 +101,13 @@ fn a_file_cut_at_any_byte_loads_as_the_events_before_the_cut() {
         let key = Some(Value::string("käse\n\"🪓\""));
         recorder
             .record(
-                Draft::invoke(process, "cas", vec![Value::Int(1), Value::Nil].into()).with_key(key),
+                Draft::new(
+                    Process::Client(process),
+                    EventKind::Invoke,
+                    "cas",
+                    vec![Value::Int(1), Value::Nil].into(),
+                )
+                .with_key(key),
             )
             .unwrap();
     }

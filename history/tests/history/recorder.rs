@@ -8,8 +8,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
 use labrys_history::{
-    Clock, Draft, Event, EventKind, MonotonicClock, Problem, Process, ReadOptions, RecordError,
-    Recorder, Sink, Value, read_history,
+    Clock, Draft, Event, EventKind, MonotonicClock, Process, ReadOptions, RecordError, Recorder,
+    Sink, Value, read_history,
 };
 
 /// A manually advanced clock.
@@ -50,7 +50,7 @@ fn read(path: &Path) -> Vec<Event> {
 }
 
 fn write_of(process: u64, number: i64) -> Draft {
-    Draft::invoke(process, "write", Value::Int(number))
+    Draft::new(Process::Client(process), EventKind::Invoke, "write", Value::Int(number))
 }
 
 /// The deadline that turns a hang into a failure.
@@ -264,16 +264,16 @@ fn an_impossible_event_is_refused_and_leaves_no_trace() {
     let recorder = Recorder::create(&path, ManualClock::default()).unwrap();
     let first = recorder.record(write_of(0, 1)).unwrap();
     let again = recorder.record(write_of(0, 2));
-    assert!(matches!(
-        again,
-        Err(RecordError::Problem(Problem::TwoOpenOperations { open_index: 0, .. }))
-    ));
+    let problem = |result| match result {
+        Err(RecordError::Problem(problem)) => problem.to_string(),
+        other => panic!("{other:?}"),
+    };
+    assert!(problem(again).contains("while its `write` of event 0 is still open"));
     let unmatched =
         recorder.record(Draft::new(Process::Client(9), EventKind::Ok, "write", Value::Nil));
-    assert!(matches!(
-        unmatched,
-        Err(RecordError::Problem(Problem::UnmatchedCompletion { process: Process::Client(9), .. }))
-    ));
+    assert!(
+        problem(unmatched).starts_with("process 9 completes `write` with `ok`, but has no open")
+    );
     let end = recorder.record(Draft::completion(&first, EventKind::Info, Value::Nil)).unwrap();
     recorder.finish().unwrap();
     assert!(matches!(recorder.record(write_of(1, 4)), Err(RecordError::Finished)));
@@ -286,7 +286,7 @@ fn a_history_that_exists_is_never_overwritten() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("history.jsonl");
     std::fs::write(&path, "precious").unwrap();
-    let error = Recorder::create(&path, ManualClock::default()).unwrap_err();
+    let error = Recorder::create(&path, ManualClock::default()).err().unwrap();
     assert!(matches!(&error, RecordError::Io { what: "create", .. }), "{error}");
     assert_eq!(std::fs::read_to_string(&path).unwrap(), "precious");
 }
@@ -310,7 +310,14 @@ fn recording_waits_for_a_slow_disk_instead_of_filling_the_memory() {
         move || {
             let big = Value::string("x".repeat(1 << 20));
             for process in 0..80 {
-                recorder.record(Draft::invoke(process, "write", big.clone())).unwrap();
+                recorder
+                    .record(Draft::new(
+                        Process::Client(process),
+                        EventKind::Invoke,
+                        "write",
+                        big.clone(),
+                    ))
+                    .unwrap();
             }
             all_recorded.send(()).unwrap();
         }

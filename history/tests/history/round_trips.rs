@@ -126,7 +126,7 @@ fn nested(depth: usize) -> Value {
     (0..depth).fold(Value::keyword("a b"), |inside, level| match level % 3 {
         0 => Value::map(vec![(Value::Int(0), inside)]),
         1 => Value::tagged("no tag", inside),
-        _ => Value::set(vec![inside]),
+        _ => Value::Set(vec![inside].into()),
     })
 }
 

@@ -76,9 +76,9 @@ pub fn value() -> BoxedStrategy<Value> {
         .prop_recursive(4, 24, 4, |inside| {
             let elements = || prop::collection::vec(inside.clone(), 0..4);
             prop_oneof![
-                elements().prop_map(Value::list),
+                elements().prop_map(|elements| Value::List(elements.into())),
                 elements().prop_map(Value::vector),
-                elements().prop_map(Value::set),
+                elements().prop_map(|elements| Value::Set(elements.into())),
                 prop::collection::vec((inside.clone(), inside.clone()), 0..4).prop_map(Value::map),
                 prop::collection::vec(
                     (shared_text().prop_map(Value::string), inside.clone()),

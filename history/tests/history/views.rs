@@ -1,6 +1,6 @@
 //! Tests the views of a history that checkers and reports use.
 
-use labrys_history::{Completion, Event, EventKind, History, Operation, Problem, Process, Value};
+use labrys_history::{Completion, Event, EventKind, History, Operation, Process, Value};
 use proptest::prelude::*;
 
 use crate::strategies;
@@ -75,7 +75,8 @@ fn events_that_break_an_invariant_are_rejected() {
     let events = vec![event(0, 0, EventKind::Invoke, None, 1), event(1, 3, EventKind::Ok, None, 1)];
     let (position, problem) = History::new(events).unwrap_err();
     assert_eq!(position, 1);
-    assert!(matches!(problem, Problem::UnmatchedCompletion { process: Process::Client(3), .. }));
+    let message = problem.to_string();
+    assert!(message.starts_with("process 3 completes") && message.contains("no open operation"));
 }
 
 proptest! {

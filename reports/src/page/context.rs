@@ -99,10 +99,7 @@ fn operations(facts: &Facts<'_>, proof: &Proof) -> Markup {
                                     td { @if let Some(node) = node { strong { (node.name) } } }
                                     td {
                                         @if let Some(node) = node {
-                                            (shortened(
-                                                &facts.nodes.describe(node, from_ns, to_ns),
-                                                300,
-                                            ))
+                                            (shortened(&node.describe(from_ns, to_ns), 300))
                                         }
                                     }
                                 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use labrys_checker::coverage::{FaultCoverage, FunctionCoverage};
 use labrys_checker::verdict::{CheckVerdict, Validity};
+use labrys_history::Event;
 use labrys_sanitize::text;
 use maud::{Markup, PreEscaped, html};
 
@@ -14,7 +15,7 @@ use crate::coverage::tally_text;
 use crate::describe::{Times, count, display_name, format_latency, plural, shortened};
 use crate::excerpt::{self, FAULTS_LIMIT, Focus};
 use crate::facts::{Facts, KeyFacts, REASON_LIMIT};
-use crate::faults::{Family, Fault, Observation};
+use crate::faults::{Family, Fault, unquoted};
 use crate::logs::Logs;
 use crate::partition;
 
@@ -476,22 +477,26 @@ pub(super) fn observer(facts: &Facts<'_>) -> Markup {
 }
 
 fn observations(facts: &Facts<'_>) -> Markup {
-    let row = |seen: &Observation| {
+    let row = |seen: &Event| {
+        let mut detail = unquoted(&seen.value);
+        detail.extend(seen.error().map(|error| format!(" ({})", unquoted(error))));
         html! {
             tr {
                 td.number {
                     a href=(format!("#t={}", seen.time_ns)) { (facts.times.time(seen.time_ns)) }
                 }
-                th scope="row" { (seen.what) }
+                th scope="row" { (display_name(&seen.f)) }
                 td {
-                    (shortened(&seen.detail, TEXT_LIMIT)) " "
+                    (shortened(&detail, TEXT_LIMIT)) " "
                     span.soft { "(event " (seen.index) ")" }
                 }
             }
         }
     };
-    let listed = Focus::of(facts)
-        .closest(&facts.observations, OBSERVATIONS_LIMIT, |seen| (seen.time_ns, seen.time_ns));
+    let listed =
+        Focus::of(facts).closest(facts.observations.iter().copied(), OBSERVATIONS_LIMIT, |seen| {
+            (seen.time_ns, seen.time_ns)
+        });
     let rows: Vec<Markup> = listed.kept.into_iter().map(row).collect();
     html! {
         (left_out(facts, rows.len(), facts.observations.len(), "other observations"))

@@ -8,7 +8,6 @@ use crate::describe::{count, shortened};
 use crate::facts::Facts;
 use crate::logs::Logs;
 use crate::page::{document, explanation, head, sections};
-use crate::report::ReportError;
 use crate::{Inputs, rate};
 
 const SCRIPT: [&str; 2] = [include_str!("../assets/dom.js"), include_str!("../assets/live.js")];
@@ -19,7 +18,7 @@ const RECENT_NS: u64 = 2_000_000_000;
 /// the history so far and its verdict. The verdict is shown only if it is invalid; otherwise the
 /// page says that no violation was found so far or, if the verdict has no checks, that nothing was
 /// checked.
-pub fn live(inputs: &Inputs<'_>, is_running: bool) -> Result<String, ReportError> {
+pub fn live(inputs: &Inputs<'_>, is_running: bool) -> String {
     let _notation = inputs.history.notation().enter();
     let facts = Facts::of(*inputs);
     let is_invalid = inputs.verdict.validity == Validity::Invalid;
@@ -42,13 +41,13 @@ pub fn live(inputs: &Inputs<'_>, is_running: bool) -> Result<String, ReportError
                 }
                 section #now { (tiles(&facts)) }
                 @if is_invalid { (explanation::section(&facts, &Logs::of(&facts))) }
-                (sections::plot(&facts, "rate", "Rate", &rate::svg(&facts)?))
+                (sections::plot(&facts, "rate", "Rate", &rate::svg(&facts)))
                 (sections::faults(&facts))
             }
             script { @for part in SCRIPT { (PreEscaped(part)) } }
         }
     };
-    Ok(document(&format!("{state}: {so_far}"), &body))
+    document(&format!("{state}: {so_far}"), &body)
 }
 
 fn tiles(facts: &Facts<'_>) -> Markup {
@@ -63,7 +62,7 @@ fn tiles(facts: &Facts<'_>) -> Markup {
     let rate = recent as f64 * 1e9 / (facts.end_ns - since_ns).max(1) as f64;
     let faults = facts.faults.iter().filter(|fault| fault.undone_ns.is_none());
     let faults: Vec<String> = faults.map(|fault| shortened(&fault.what, 200)).take(20).collect();
-    let state = |node| facts.nodes.describe(node, facts.end_ns, facts.end_ns);
+
     html! {
         ul.tiles {
             (head::tile(&format!("{rate:.0}"), "operations/s", "in the last 2 s"))
@@ -75,7 +74,9 @@ fn tiles(facts: &Facts<'_>) -> Markup {
             (head::tile(&faults.len().to_string(), "active faults", &faults.join("; ")))
         }
         dl.pairs.states {
-            @for node in &facts.nodes.list { div { dt { (node.name) } dd { (state(node)) } } }
+            @for node in &facts.nodes.list {
+                div { dt { (node.name) } dd { (node.describe(facts.end_ns, facts.end_ns)) } }
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::ops::RangeInclusive;
 
-use labrys_history::{EventKind, Operation, Value};
+use labrys_history::{Operation, Value};
 
 use crate::faults::unquoted;
 
@@ -33,10 +33,8 @@ impl Pattern {
                 all.iter().filter(|other| sent(other).contains(&words)).collect();
             // Retries carry the same data, so count only successes. A one-digit key with a
             // one-digit value matches too much to be unique.
-            let is_unique =
-                alike.iter().filter(|other| other.completion().kind() == EventKind::Ok).count()
-                    <= 1
-                    && (words.len() == 1 || words.iter().any(|word| word.len() > 1));
+            let is_unique = alike.iter().filter(|other| other.is_ok()).count() <= 1
+                && (words.len() == 1 || words.iter().any(|word| word.len() > 1));
             let period_ns = if is_unique {
                 alike.first().unwrap_or(&operation).invoke_time_ns()..=u64::MAX
             } else {

@@ -183,8 +183,7 @@ impl<'a> Subject<'a> {
         let call = |shown| {
             let period_ns = self.period_of(shown);
             let operation = &self.facts.operations[shown.position];
-            let is_answered = operation.completion().kind() != EventKind::Info;
-            let reply = if is_answered { reply_in(steps, &period_ns) } else { None };
+            let reply = if operation.is_unknown() { None } else { reply_in(steps, &period_ns) };
             Call { shown, operation, period_ns, reply }
         };
         let selector = Selector {

@@ -51,7 +51,7 @@ fn page(descriptions: &[&str]) -> String {
     let history = History::default();
     let verdict = Verdict::of(vec![isolation]);
     let inputs = Inputs { history: &history, verdict: &verdict, run: &RunDescription::default() };
-    render(&inputs).expect("a report").index_html
+    render(&inputs).index_html
 }
 
 /// Extracts the SVG from a page, with one element per line.

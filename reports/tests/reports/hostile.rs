@@ -85,7 +85,7 @@ fn run_with_anomaly() -> Run {
 }
 
 fn assert_safe(inputs: &Inputs<'_>) {
-    let rendered = report::render(inputs).unwrap();
+    let rendered = report::render(inputs);
     let path = format!("a{}", &poison()[..40]);
     let path = Path::new(&path);
     let suites = [Suite::of(inputs, Some(path))];
@@ -109,9 +109,8 @@ fn assert_safe(inputs: &Inputs<'_>) {
         assert!(!text.contains(&"Z".repeat(2_000)), "{name} has a long value");
         assert!(!text.starts_with('<') || !text.contains("<b>"), "{name} has injected markup");
     }
-    let page = counterexample::markdown(&poison(), inputs.verdict, inputs.history)
-        .unwrap()
-        .unwrap_or_default();
+    let page =
+        counterexample::markdown(&poison(), inputs.verdict, inputs.history).unwrap_or_default();
     assert!(!page.contains('\u{1b}') && !page.contains("\n::x"));
 }
 

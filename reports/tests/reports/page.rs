@@ -11,7 +11,7 @@ use crate::support::{HOSTILE, check, hostile, hostile_run, large_run, run};
 
 fn render(history: &History, verdict: &Verdict) -> Rendered {
     let description = RunDescription::default();
-    report::render(&Inputs { history, verdict, run: &description }).unwrap()
+    report::render(&Inputs { history, verdict, run: &description })
 }
 
 fn nothing_checked() -> Verdict {

@@ -55,7 +55,7 @@ fn faults_just_before_the_violation_are_named() {
         pause n1, kill n1.";
     let text = text(&inputs, None, Colour::Never);
     assert!(text.contains(sentence), "{text}");
-    let page = labrys_reports::report::render(&inputs).expect("a report").index_html;
+    let page = labrys_reports::report::render(&inputs).index_html;
     let (_, active) = page.split_once("Faults during these operations").expect("a table of faults");
     let (active, _) = active.split_once("</table>").expect("its end");
     assert!(
@@ -197,7 +197,7 @@ G2-item violates repeatable-read
   rw        T2 did not see T1's append of 1 to key \"x\", so T2 comes before T1
 ";
     assert!(text.contains(explanation), "{text}");
-    let page = labrys_reports::report::render(&inputs).expect("a report").index_html;
+    let page = labrys_reports::report::render(&inputs).index_html;
     assert!(
         page.contains("G2-item (write skew)") && page.contains("rw: T2 did not see T1's append")
     );

@@ -28,7 +28,7 @@ impl Run {
     }
 
     pub fn rendered(&self) -> Rendered {
-        render(&self.inputs()).expect("a report")
+        render(&self.inputs())
     }
 }
 
@@ -335,5 +335,5 @@ pub fn hostile_run() -> (History, Verdict, RunDescription) {
 /// The report of [`hostile_run`].
 pub fn hostile() -> Rendered {
     let (history, verdict, run) = hostile_run();
-    render(&Inputs { history: &history, verdict: &verdict, run: &run }).unwrap()
+    render(&Inputs { history: &history, verdict: &verdict, run: &run })
 }

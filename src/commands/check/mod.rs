@@ -289,10 +289,9 @@ fn show(
 fn counterexample_section(checked: &Checked, file: &Path) -> Option<String> {
     let history = &checked.read.history;
     let title = file.file_name().unwrap_or_default().to_string_lossy();
-    // Writing to memory does not fail.
-    counterexample::markdown(&title, &checked.verdict, history).unwrap_or_default().or_else(|| {
+    counterexample::markdown(&title, &checked.verdict, history).or_else(|| {
         let found = checked.invalid_transactions()?;
-        counterexample::markdown_of_transactions(&title, &found, history).ok()
+        Some(counterexample::markdown_of_transactions(&title, &found, history))
     })
 }
 

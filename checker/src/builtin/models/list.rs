@@ -208,7 +208,7 @@ mod tests {
 
         fn start(rng: &mut Rng) -> (Value, Vec<Value>) {
             match rng.random_range(0..4) {
-                0 => (Value::list(vec![Value::Int(1)]), vec![Value::Int(1)]),
+                0 => (Value::List(vec![Value::Int(1)].into()), vec![Value::Int(1)]),
                 _ => (Value::Nil, Vec::new()),
             }
         }
@@ -225,7 +225,7 @@ mod tests {
             if call.f == "read" {
                 return vec![
                     (Answer::Ok(Value::vector(state.clone())), state.clone()),
-                    (Answer::Ok(Value::list(state.clone())), state.clone()),
+                    (Answer::Ok(Value::List(state.clone().into())), state.clone()),
                 ];
             }
             let after = [state.as_slice(), std::slice::from_ref(&call.argument)].concat();

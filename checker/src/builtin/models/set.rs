@@ -472,7 +472,7 @@ mod tests {
 
         fn start(rng: &mut Rng) -> (Value, u32) {
             match rng.random_range(0..4) {
-                0 => (Value::set(vec![Value::Int(1), Value::Int(2)]), 0b110),
+                0 => (Value::Set(vec![Value::Int(1), Value::Int(2)].into()), 0b110),
                 _ => (Value::Nil, 0),
             }
         }
@@ -513,7 +513,7 @@ mod tests {
                 _ => {
                     let backwards = members(state).into_iter().rev().collect();
                     vec![
-                        (Answer::Ok(Value::set(members(state))), state),
+                        (Answer::Ok(Value::Set(members(state).into())), state),
                         (Answer::Ok(Value::List(backwards)), state),
                     ]
                 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use labrys_checker::transactions::{Assumption, DataModel};
 use labrys_checker::verdict::Validity;
 use labrys_checker::{Budget, CheckConfig, Isolation};
-use labrys_history::{Draft, Event, EventKind, History, Value};
+use labrys_history::{Draft, Event, EventKind, History, Process, Value};
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
 
@@ -86,7 +86,12 @@ pub fn run(store: Store, data: DataModel, size: Size, rng: &mut Rng) -> History 
                 begun += 1;
                 let steps_left = rng.random_range(1..=size.steps);
                 let invocation = drafts.len();
-                drafts.push(Draft::invoke(processes[client], "txn", Value::Nil));
+                drafts.push(Draft::new(
+                    Process::Client(processes[client]),
+                    EventKind::Invoke,
+                    "txn",
+                    Value::Nil,
+                ));
                 running[client] =
                     Some(Running { began: commits, steps_left, invocation, ..Running::default() });
             }
@@ -151,8 +156,12 @@ pub fn run(store: Store, data: DataModel, size: Size, rng: &mut Rng) -> History 
         };
         drafts[txn.invocation].value = Value::vector(txn.invoked.clone());
         let value = if kind == EventKind::Ok { txn.completed } else { txn.invoked };
-        drafts
-            .push(Draft { kind, ..Draft::invoke(processes[client], "txn", Value::vector(value)) });
+        drafts.push(Draft::new(
+            Process::Client(processes[client]),
+            kind,
+            "txn",
+            Value::vector(value),
+        ));
         if is_unknown {
             processes[client] += size.clients as u64;
         }

@@ -82,5 +82,5 @@ fn render_live(directory: &RunDirectory) -> anyhow::Result<String> {
     };
     let inputs =
         Inputs { history: &history, verdict: &verdict, run: &runs::describe(&config, directory) };
-    Ok(render::live(&inputs, runs::is_running(directory))?)
+    Ok(render::live(&inputs, runs::is_running(directory)))
 }
