@@ -9,11 +9,13 @@ use labrys_catalog::clients::{ClusterSettings, NodeClock};
 use labrys_catalog::system::{System, find_program};
 use labrys_checker::observer::{ExitStatus, Observation};
 use labrys_faults::types::DiskKind;
+use labrys_host::{Host, ProcessState, Signal};
 use labrys_run::under_test::{Cluster, set_up_and_start, wait_until_ready, wait_until_recovered};
 use labrys_seed::Seed;
 use labrys_testbed::disks::Disks;
 use labrys_testbed::namespaces::TestNamespaces;
-use labrys_testbed::{NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS};
+use labrys_testbed::process::wait_for;
+use labrys_testbed::{NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS, hosts_from};
 
 use super::scenario::{
     Body, Identity, Result, Scenario, contains, eventually, open_directory, same,
@@ -24,7 +26,9 @@ pub const TESTS: &[Body] = &[
         run(namespaces, arguments, leader_lost)
     }),
     ("a_paused_node_is_not_ready_until_it_resumes", |namespaces, arguments| {
-        run(namespaces, arguments, paused_node)
+        let directory = arguments.first().ok_or("no directory")?;
+        let (db, testbed, _) = cluster_on(namespaces, directory, 3, &[], &[], (None, None))?;
+        runtime()?.block_on(paused_node(db, &hosts_from(&testbed)?))
     }),
     ("a_node_that_exits_at_its_start_is_reported_with_the_reason", |namespaces, arguments| {
         run(namespaces, arguments, exits_at_start)
@@ -217,23 +221,32 @@ fn same_digests(seen: &[Observation]) -> Result {
     )
 }
 
-async fn paused_node(db: Arc<Cluster>) -> Result {
+/// Signals the daemon on `host`, and waits until it is in the `wanted` state.
+fn signal(host: &dyn Host, signal: Signal, wanted: ProcessState) -> Result {
+    let daemon = host.daemon()?.ok_or("no daemon")?;
+    host.signal(daemon, signal)?;
+    let is_as_wanted = || host.process_state(daemon).map(|state| (state == wanted).then_some(()));
+    Ok(wait_for(TIMEOUT, is_as_wanted)?.ok_or("the signal had no effect")?)
+}
+
+async fn paused_node(db: Cluster, hosts: &[Arc<dyn Host>]) -> Result {
     set_up_and_start(&db, TIMEOUT).await?;
     let follower = (the_leader(&db).await? + 1) % 3;
-    db.pause(follower).await?;
+    signal(&*hosts[follower], Signal::Stop, ProcessState::Stopped)?;
     let Err(missing) = db.readiness(Duration::from_secs(2)).await? else {
         return Err("ready without a node".into());
     };
     contains(&missing, &db.client_address(follower))?;
-    db.resume(follower).await?;
+    signal(&*hosts[follower], Signal::Continue, ProcessState::Running)?;
     wait_until_recovered(&db, TIMEOUT).await?;
     // Teardown also stops a paused process.
-    db.pause(follower).await?;
+    signal(&*hosts[follower], Signal::Stop, ProcessState::Stopped)?;
     db.tear_down(follower).await?;
     let late =
         wait_until_ready(&db, Duration::from_millis(50)).await.expect_err("one of three is gone");
     contains(late, "labrys-store was not ready after")?;
-    contains(db.pause(follower).await.expect_err("the daemon has exited"), "no daemon is running")
+    let daemon = hosts[follower].daemon()?.ok_or("no daemon")?;
+    same("the daemon's state", hosts[follower].process_state(daemon)?, ProcessState::Gone)
 }
 
 async fn exits_at_start(db: Arc<Cluster>) -> Result {

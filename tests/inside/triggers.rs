@@ -8,7 +8,7 @@ use labrys_run::faults::{PlannedFaults, Signals};
 use labrys_run::under_test::ClusterSignals;
 use labrys_seed::Seed;
 use labrys_testbed::OBSERVER_ADDRESS;
-use labrys_workloads::generator::{BoxGenerator, Generator as _, Peek, Threads};
+use labrys_workloads::generator::{BoxGenerator, Generator as _, GeneratorExt, Peek, Threads};
 
 use super::nemesis::{Fixture, FixtureTest};
 use super::scenario::{Result, eventually, same};

@@ -38,14 +38,15 @@ fn recorder(directory: &Path, clock: MonotonicClock) -> Recorder {
     Recorder::create(path, clock).expect("a writable directory")
 }
 
+const NODES: usize = 5;
+
 /// Client programs that respond immediately: the minimum cost of clients in other languages.
 fn programs(directory: &Path) -> Programs {
     let script =
         "BEGIN { while ((getline line) > 0) { print \"{\\\"type\\\":\\\"ok\\\"}\"; fflush() } }";
     let command = ["awk", script].map(str::to_owned).to_vec();
-    let nodes = InterpreterConfig::default().nodes.len();
     Programs::new(
-        vec![ProgramCommand { address: "n1".to_owned(), command }; nodes],
+        vec![ProgramCommand { address: "n1".to_owned(), command }; NODES],
         directory.to_owned(),
         directory.join("log"),
     )
@@ -63,7 +64,14 @@ fn interpreted(
     let sink: Arc<dyn EventSink> = recorder.clone();
     let components =
         Components { clients, nemesis: Arc::new(NoNemesis), sink, clock: Arc::new(clock) };
-    let config = InterpreterConfig { client_threads: threads, ..InterpreterConfig::default() };
+    let config = InterpreterConfig {
+        client_threads: threads,
+        nodes: (1..=NODES)
+            .map(|number| (format!("n{number}").into(), format!("10.0.0.{number}:1")))
+            .collect(),
+        operation_timeout: Duration::from_secs(1),
+        seed: labrys_seed::Seed(0),
+    };
     let begun = Instant::now();
     let run = async move {
         let mut interpreter = Interpreter::new(&config, components);

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use anyhow::anyhow;
 use labrys_checker::verdict::Validity;
 use labrys_config::TestOptions;
+use labrys_config::inventory::Login;
 use labrys_config::run_directory::RunDirectory;
 use labrys_run::heal::{Leftovers, LocalRun};
 use labrys_run::machines::local_files;
@@ -110,16 +111,12 @@ fn confirm_hosts(config: &SshTestbedConfig, is_confirmed: bool) -> Result<(), Fa
          runs it there:"
     );
     for machine in &inventory.machines {
-        let user = machine.user.as_ref().or(inventory.user.as_ref());
+        let Login { user, port, key, sudo, .. } = inventory.login(machine);
         let details = [
             user.map(|user| format!("user {user}")),
-            machine.port.or(inventory.port).map(|port| format!("port {port}")),
-            machine
-                .key
-                .as_ref()
-                .or(inventory.key.as_ref())
-                .map(|key| format!("key {}", key.display())),
-            (machine.sudo.or(inventory.sudo) == Some(true)).then(|| "with sudo".to_owned()),
+            port.map(|port| format!("port {port}")),
+            key.map(|key| format!("key {}", key.display())),
+            sudo.then(|| "with sudo".to_owned()),
         ];
         let host = machine.ssh_address.as_ref().unwrap_or(&machine.address);
         let details: String =

@@ -72,19 +72,6 @@ pub struct InterpreterConfig {
     pub seed: Seed,
 }
 
-impl Default for InterpreterConfig {
-    fn default() -> InterpreterConfig {
-        InterpreterConfig {
-            client_threads: 10,
-            nodes: (1..=5)
-                .map(|number| (format!("n{number}").into(), format!("10.0.0.{number}:1")))
-                .collect(),
-            operation_timeout: Duration::from_secs(1),
-            seed: Seed(0),
-        }
-    }
-}
-
 /// The components that the interpreter drives.
 #[allow(missing_docs, reason = "self-explanatory")]
 #[derive(Clone)]
@@ -115,14 +102,6 @@ impl Counters {
     pub fn now(&self) -> [u64; 3] {
         self.0.each_ref().map(|counter| counter.load(Ordering::Relaxed))
     }
-}
-
-/// How a run ended.
-#[allow(missing_docs, reason = "self-explanatory")]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RunEnd {
-    Exhausted,
-    Stopped,
 }
 
 /// The scheduler and its workers. It can run several generators in sequence, keeping process
@@ -203,13 +182,13 @@ impl Interpreter {
     ///
     /// This is faster in a spawned task than in `block_on`, where every completion has to wake the
     /// calling thread.
-    pub async fn run(&mut self, generator: &mut dyn Generator, stop: &Stop) -> Result<RunEnd> {
-        let end = self.schedule(generator, stop).await?;
+    pub async fn run(&mut self, generator: &mut dyn Generator, stop: &Stop) -> Result<()> {
+        self.schedule(generator, stop).await?;
         while !self.threads.is_idle() {
             self.receive().await;
             self.process_reports(generator)?;
         }
-        Ok(end)
+        Ok(())
     }
 
     /// Gives up the client operations in flight, whose outcomes stay unknown, and waits for the
@@ -229,11 +208,11 @@ impl Interpreter {
         }
     }
 
-    async fn schedule(&mut self, generator: &mut dyn Generator, stop: &Stop) -> Result<RunEnd> {
+    async fn schedule(&mut self, generator: &mut dyn Generator, stop: &Stop) -> Result<()> {
         loop {
             self.process_reports(generator)?;
             if stop.is_requested() {
-                return Ok(RunEnd::Stopped);
+                return Ok(());
             }
             let context = self.threads.context(self.clock.now_ns());
             match generator.peek(&context) {
@@ -249,7 +228,7 @@ impl Interpreter {
                     )
                 }
                 Peek::Pending => self.wait_for_completion(stop).await,
-                Peek::Exhausted => return Ok(RunEnd::Exhausted),
+                Peek::Exhausted => return Ok(()),
             }
         }
     }

@@ -100,7 +100,7 @@ impl Drop for ScriptedClient {
 
 struct RunResult {
     events: Vec<Event>,
-    end: anyhow::Result<RunEnd>,
+    end: anyhow::Result<()>,
 }
 
 impl RunResult {
@@ -119,7 +119,14 @@ struct Fixture {
 impl Fixture {
     fn new(client_threads: usize, clients: impl ClientFactory + 'static) -> Fixture {
         Fixture {
-            config: InterpreterConfig { client_threads, ..InterpreterConfig::default() },
+            config: InterpreterConfig {
+                client_threads,
+                nodes: (1..=5)
+                    .map(|number| (format!("n{number}").into(), format!("10.0.0.{number}:1")))
+                    .collect(),
+                operation_timeout: Duration::from_secs(1),
+                seed: Seed(0),
+            },
             clients: Arc::new(clients),
             nemesis: Arc::new(NoNemesis),
             stop: Stop::new(),
@@ -207,8 +214,7 @@ fn run_into(file: &Path, operations: u64) -> [u64; 3] {
         let faults = repeat(op("break")).stagger(Duration::from_millis(5), Seed(1)).limit(10);
         let main = workload.generator.limit(operations).boxed();
         let mut both = any(vec![main, nemesis(faults).boxed()]);
-        let end = interpreter.run(&mut both, &Stop::new()).await;
-        assert_eq!(end.expect("the run succeeds"), RunEnd::Exhausted);
+        interpreter.run(&mut both, &Stop::new()).await.expect("the run succeeds");
         let last = &mut workload.final_generator;
         interpreter.run(last, &Stop::new()).await.expect("the run succeeds");
         let counts = interpreter.counters().now();
@@ -377,7 +383,7 @@ async fn failed_opens_back_off() {
     let result = Fixture::new(1, FlakyFactory(AtomicU64::new(NEVER))).run(generator).await;
     let failed = result.count(EventKind::Fail);
     assert!((10..40).contains(&failed), "{failed}");
-    assert_eq!(result.end.expect("the run ends"), RunEnd::Exhausted);
+    result.end.expect("the run ends");
 }
 
 // --- time ---
@@ -541,7 +547,7 @@ async fn stop_starts_nothing_new_and_drains_operations_in_flight() {
     let begun = |event: &&Event| event.kind == EventKind::Invoke;
     assert!(result.events.iter().filter(begun).all(|event| event.time_ns < 251_000_000));
     assert_eq!((result.count(EventKind::Invoke), result.count(EventKind::Ok)), (12, 12));
-    assert_eq!(result.end.expect("the run ends"), RunEnd::Stopped);
+    result.end.expect("the run ends");
 }
 
 #[tokio::test(start_paused = true)]
@@ -555,16 +561,13 @@ async fn stop_interrupts_waiting_for_a_timer_or_a_hung_client() {
             (result.count(EventKind::Invoke), result.count(EventKind::Info)),
             (begun, begun)
         );
-        assert_eq!(result.end.expect("the run ends"), RunEnd::Stopped);
+        result.end.expect("the run ends");
     }
     let fixture = Fixture::new(1, NoOp);
     fixture.stop.request();
     let result = fixture.run(reads(10)).await;
-    assert_eq!(
-        (result.end.expect("the run ends"), result.events.len()),
-        (RunEnd::Stopped, 0),
-        "stopped before the first operation"
-    );
+    result.end.expect("the run ends");
+    assert_eq!(result.events.len(), 0, "stopped before the first operation");
 }
 
 #[tokio::test(start_paused = true)]
@@ -590,7 +593,7 @@ impl EventSink for FailingSink {
     }
 }
 
-async fn run_into_breaking_sink(at: u64, panics: bool) -> anyhow::Result<RunEnd> {
+async fn run_into_breaking_sink(at: u64, panics: bool) -> anyhow::Result<()> {
     let clock: Arc<dyn Clock> = Arc::new(StoppedClock);
     let sink = Arc::new(FailingSink { inner: MemorySink::new(Arc::clone(&clock)), at, panics });
     let mut interpreter = Fixture::new(10, NoOp).interpreter(sink, clock);

@@ -2,10 +2,11 @@
 //! every poll costs real time.
 
 use std::net::IpAddr;
-use std::time::Duration;
 
 use labrys_simulator::control;
 use tokio::sync::watch;
+
+use super::watcher::INTERVAL;
 
 /// Signals that a node has run, or that one of its processes has exited.
 #[derive(Clone)]
@@ -13,23 +14,17 @@ pub(super) struct Changes {
     /// The last two values of the simulator's change counter. Keeping two signals each change
     /// twice, because the harness may record the start of a process only after its exit.
     counts: watch::Receiver<[u64; 2]>,
-    interval: Duration,
 }
 
 impl Changes {
     /// Returns a `Changes` for each machine, and the task that polls the simulator for them.
     /// Outside the simulator, the task ends at once. If it `may_rest`, it polls less often while
     /// the run is [idle](crate::idle).
-    pub fn of(
-        machines: Vec<IpAddr>,
-        interval: Duration,
-        may_rest: bool,
-    ) -> (Vec<Changes>, impl Future<Output = ()>) {
+    pub fn of(machines: Vec<IpAddr>, may_rest: bool) -> (Vec<Changes>, impl Future<Output = ()>) {
         let senders: Vec<_> = machines.iter().map(|_| watch::Sender::new([0; 2])).collect();
-        let changes =
-            senders.iter().map(|sender| Changes { counts: sender.subscribe(), interval }).collect();
+        let changes = senders.iter().map(|sender| Changes { counts: sender.subscribe() }).collect();
         let task = async move {
-            let mut ticks = tokio::time::interval(interval);
+            let mut ticks = tokio::time::interval(INTERVAL);
             ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
             while let Ok(counts) = control::changes() {
                 for (machine, sender) in machines.iter().zip(&senders) {
@@ -37,7 +32,7 @@ impl Changes {
                     sender.send_if_modified(|old| std::mem::replace(old, new) != new);
                 }
                 if may_rest {
-                    crate::idle::wait(interval).await;
+                    crate::idle::wait(INTERVAL).await;
                 }
                 ticks.tick().await;
             }
@@ -45,10 +40,10 @@ impl Changes {
         (changes, task)
     }
 
-    /// Waits for the next change. Outside the simulator, waits for the interval.
+    /// Waits for the next change. Outside the simulator, waits for [`INTERVAL`].
     pub async fn next(&mut self) {
         if self.counts.changed().await.is_err() {
-            tokio::time::sleep(self.interval).await;
+            tokio::time::sleep(INTERVAL).await;
         }
     }
 }

@@ -31,7 +31,6 @@ const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);
 const GRACEFUL_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node's host, directories and daemon.
-#[derive(Clone)]
 pub struct NodeProcess {
     pub host: Arc<dyn Host>,
     /// The node's directory, in which the host also keeps its state.
@@ -43,7 +42,6 @@ pub struct NodeProcess {
 }
 
 /// The daemons of a cluster, in node order.
-#[derive(Clone)]
 pub struct Processes {
     pub nodes: Vec<NodeProcess>,
     /// The meaning of their exit codes.
@@ -120,23 +118,12 @@ impl Processes {
         self.signal_and_wait(node, Signal::Kill, &[ProcessState::Gone], SIGNAL_TIMEOUT)
     }
 
-    pub fn pause(&self, node: usize) -> Result<()> {
-        if self.live_daemon(node)?.is_none() {
-            return Err(self.process_error(node, 0, "no daemon is running"));
-        }
-        self.signal_and_wait(node, Signal::Stop, &[ProcessState::Stopped], SIGNAL_TIMEOUT)
-    }
-
-    pub fn resume(&self, node: usize) -> Result<()> {
-        let is_active = [ProcessState::Running, ProcessState::Gone];
-        self.signal_and_wait(node, Signal::Continue, &is_active, SIGNAL_TIMEOUT)
-    }
-
     /// Stops the daemon with SIGTERM, or SIGKILL after a timeout. Afterwards [`Processes::exits`]
     /// includes the exit.
     pub fn tear_down(&self, node: usize) -> Result<()> {
         // A stopped process does not handle SIGTERM.
-        self.resume(node)?;
+        let active = [ProcessState::Running, ProcessState::Gone];
+        self.signal_and_wait(node, Signal::Continue, &active, SIGNAL_TIMEOUT)?;
         let Some(daemon) = self.live_daemon(node)? else { return Ok(()) };
         if self
             .signal_and_wait(node, Signal::Terminate, &[ProcessState::Gone], GRACEFUL_STOP_TIMEOUT)

@@ -26,7 +26,7 @@ use super::{ClusterSignals, Processes};
 
 /// How often each node is polled. A shorter interval sees leaders and exits sooner, but adds load
 /// to the nodes.
-const INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const INTERVAL: Duration = Duration::from_millis(100);
 
 /// A poll without a response in this time counts as missed. A longer time tolerates slower nodes,
 /// but notices a paused one later.
@@ -136,7 +136,6 @@ impl Watcher {
         let mut tasks = JoinSet::new();
         let (changes, asking) = Changes::of(
             processes.nodes.iter().map(|process| process.host.address()).collect(),
-            INTERVAL,
             !has_triggers,
         );
         tasks.spawn(asking);

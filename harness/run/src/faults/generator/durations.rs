@@ -9,7 +9,6 @@
 //! planned apart never overlap.
 
 use labrys_sort::SharedSort as _;
-use labrys_testbed::process::lock;
 use labrys_workloads::Op;
 use labrys_workloads::generator::{Context, Thread};
 
@@ -32,9 +31,9 @@ impl PlannedFaults {
         if free == 0 {
             return None;
         }
-        let tally = lock(&self.tally);
         self.steps.iter().position(|(_, op)| {
-            let ends_a_fault = |(id, action)| action == Action::Undo && tally.applied.contains(&id);
+            let ends_a_fault =
+                |(id, action)| action == Action::Undo && self.tally.applied.contains(&id);
             step_of(&op.value).is_some_and(ends_a_fault)
         })
     }
@@ -42,7 +41,7 @@ impl PlannedFaults {
     /// Moves the end of each fault that was applied late, and preserves the spacing of the faults
     /// that have not begun.
     pub(super) fn keep_durations(&mut self, context: &Context<'_>) {
-        let newly_applied = std::mem::take(&mut lock(&self.tally).newly_applied);
+        let newly_applied = std::mem::take(&mut self.tally.newly_applied);
         for (id, applied_ns) in newly_applied {
             let is_undo = |(_, op): &(u64, Op)| step_of(&op.value) == Some((id, Action::Undo));
             let Some(position) = self.steps.iter().position(is_undo) else { continue };
@@ -53,8 +52,8 @@ impl PlannedFaults {
             }
             self.delay_from(position, ends_ns.saturating_sub(self.steps[position].0));
         }
-        if self.last_step_ns.is_some() && context.all_free() && self.due(context.time_ns).is_some()
-        {
+        let are_all_free = free_nemeses(context).count() == context.threads().nemesis_count();
+        if self.last_step_ns.is_some() && are_all_free && self.due(context.time_ns).is_some() {
             self.delay_from(0, (context.time_ns - self.steps[0].0).saturating_sub(MAX_LATENESS_NS));
         }
     }
@@ -65,10 +64,9 @@ impl PlannedFaults {
         let last_ns = self.last_step_ns.unwrap_or(self.ends_ns);
         let fault_of = |op: &Op| step_of(&op.value).and_then(|(id, _)| self.all.get(&id));
         let sequence = fault_of(&self.steps[first].1).and_then(|fault| fault.sequence_at_ms);
-        let tally = lock(&self.tally);
         for (position, (at_ns, op)) in self.steps.iter_mut().enumerate().skip(first) {
             let keeps_its_end = fault_of(op).is_some_and(|fault| {
-                tally.applied.contains(&fault.id)
+                self.tally.applied.contains(&fault.id)
                     && (sequence.is_none() || fault.sequence_at_ms != sequence)
             });
             if position == first || !keeps_its_end {

@@ -12,9 +12,7 @@ use labrys_faults::types::{
 use labrys_history::{Event, EventKind, Process, Text, Value};
 use labrys_sort::{InsertAll as _, SharedSort as _};
 use labrys_testbed::process::lock;
-use labrys_workloads::generator::{
-    BoxGenerator, Context, Generator, GeneratorExt, Invocation, Peek, nemesis,
-};
+use labrys_workloads::generator::{Context, Generator, Invocation, Peek};
 use labrys_workloads::{Op, UNSUPPORTED_OPERATION};
 
 use super::budget::OutageBudget;
@@ -63,6 +61,8 @@ pub(crate) type HasFired = Box<dyn Fn(&Scheduled) -> bool + Send>;
 /// A fault at an I/O point can stay armed beyond its duration, until it fires.
 ///
 /// A failed undo is retried until the run ends, with exponential backoff from 0.5 s.
+///
+/// It uses only the nemesis threads, but must see the events of all threads.
 pub struct PlannedFaults {
     steps: VecDeque<(u64, Op)>,
     all: BTreeMap<u64, Scheduled>,
@@ -73,7 +73,7 @@ pub struct PlannedFaults {
     /// Active faults with a `while` condition, and their deadlines.
     held: Vec<(u64, Condition, Scheduled)>,
     signals: Signals,
-    tally: Arc<Mutex<Tally>>,
+    tally: Tally,
     skipped_faults: SkippedFaults,
     due_times: DueTimes,
     checks_at_ns: u64,
@@ -200,7 +200,7 @@ impl PlannedFaults {
             waiting,
             held: Vec::new(),
             signals,
-            tally: Arc::default(),
+            tally: Tally::default(),
             skipped_faults: SkippedFaults(Arc::new(Mutex::new(skipped_faults))),
             due_times: DueTimes::default(),
             checks_at_ns: 0,
@@ -247,10 +247,8 @@ impl PlannedFaults {
 
     fn await_workload(&mut self, now_ns: u64) {
         let Some((next_ns, _)) = self.steps.front() else { return };
-        let tally = lock(&self.tally);
-        let works = tally.answers >= self.awaited_answers
-            && tally.is_answered.values().all(|is_answered| *is_answered);
-        drop(tally);
+        let works = self.tally.answers >= self.awaited_answers
+            && self.tally.is_answered.values().all(|is_answered| *is_answered);
         if !works && self.awaited_answers > 0 && self.begun == 0 {
             // A simulated run wakes then anyway, so a list of these faults replays it.
             let wakes_ns = (now_ns + 1).next_multiple_of(IDLE_POLL_INTERVAL_NS);
@@ -282,8 +280,8 @@ impl PlannedFaults {
 
     /// Sets the outage budget. While it is spent, active faults are undone early and due faults are
     /// skipped.
-    pub(crate) fn within(self, budget: Option<OutageBudget>) -> PlannedFaults {
-        lock(&self.tally).budget = budget;
+    pub(crate) fn within(mut self, budget: Option<OutageBudget>) -> PlannedFaults {
+        self.tally.budget = budget;
         self
     }
 
@@ -391,7 +389,7 @@ impl PlannedFaults {
 
     /// Suspends or resumes faults according to the budget. Returns when to check again.
     fn check_budget(&mut self, now_ns: u64) -> Option<u64> {
-        let budget = lock(&self.tally).budget?;
+        let budget = self.tally.budget?;
         let was_suspended = std::mem::replace(
             &mut self.is_suspended,
             now_ns < self.closing_ns && budget.is_spent(now_ns),
@@ -418,9 +416,8 @@ impl PlannedFaults {
         let is_in_sequence = |id: &u64| {
             self.all.get(id).is_some_and(|other| other.sequence_at_ms == fault.sequence_at_ms)
         };
-        let has_begun = || {
-            fault.sequence_at_ms.is_some() && lock(&self.tally).applied.iter().any(is_in_sequence)
-        };
+        let has_begun =
+            || fault.sequence_at_ms.is_some() && self.tally.applied.iter().any(is_in_sequence);
         let is_closing = fault.at_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND) >= self.closing_ns;
         let is_too_late = !is_closing && self.last_step_ns.is_some_and(|last_ns| now_ns >= last_ns);
         if fault.trigger.is_some() {
@@ -444,13 +441,6 @@ impl PlannedFaults {
         self.skipped_faults.clone()
     }
 
-    /// Restricts the generator to the nemesis thread, while it still observes the events of all
-    /// threads.
-    pub fn boxed(self) -> BoxGenerator {
-        let tally = Arc::clone(&self.tally);
-        Tallying { inner: nemesis(self), tally }.boxed()
-    }
-
     fn is_watching(&self) -> bool {
         !self.waiting.is_empty() || !self.held.is_empty()
     }
@@ -462,14 +452,13 @@ impl PlannedFaults {
             return;
         }
         self.checks_at_ns = now_ns.saturating_add(POLL_INTERVAL_NS);
-        let tally = lock(&self.tally).clone();
         let signals = (self.signals)();
         let left_ns = self.ends_ns.saturating_sub(now_ns);
         for mut waiting in std::mem::take(&mut self.waiting) {
             let at_ns = waiting.fault.at_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND);
             if left_ns < MIN_DURATION_NS.min(duration_ns(&waiting.fault)) {
                 // Too late: the fault stays listed as not injected.
-            } else if now_ns >= at_ns && has_fired(&mut waiting, &tally, &signals) {
+            } else if now_ns >= at_ns && has_fired(&mut waiting, &self.tally, &signals) {
                 self.begin(now_ns, waiting);
             } else {
                 self.waiting.push(waiting);
@@ -495,7 +484,7 @@ impl PlannedFaults {
     }
 
     fn retry_failed_undos(&mut self, now_ns: u64) {
-        let not_undone = std::mem::take(&mut lock(&self.tally).not_undone);
+        let not_undone = std::mem::take(&mut self.tally.not_undone);
         for id in not_undone {
             let Some(fault) = self.all.get(&id) else { continue };
             let op = operation(Action::Undo, fault);
@@ -586,15 +575,16 @@ impl Generator for PlannedFaults {
         self.await_workload(context.time_ns);
         self.check_triggers(context.time_ns);
         let wakes_ns = [self.check_budget(context.time_ns), self.check_kept(context.time_ns)];
+        let is_any_free = durations::free_nemeses(context).next().is_some();
         // Early undos and retries are scheduled from the current time, so they must not be
         // postponed.
         let is_concurrent = context.threads().nemesis_count() > 1;
         if is_concurrent && !self.is_suspended {
             self.keep_durations(context);
-        } else if context.any_free() && !self.is_suspended {
+        } else if is_any_free && !self.is_suspended {
             self.postpone(context.time_ns);
         }
-        lock(&self.tally).newly_applied.clear();
+        self.tally.newly_applied.clear();
         self.retry_failed_undos(context.time_ns);
         self.skip(context.time_ns);
         while self.keep_armed(context.time_ns).is_some() {
@@ -605,10 +595,10 @@ impl Generator for PlannedFaults {
             .next_step(context)
             .map(|at| wakes_ns.into_iter().flatten().fold(self.steps[at].0, u64::min));
         match (next_step_ns, next_check_ns) {
-            (None, None) if self.begun == lock(&self.tally).ended => Peek::Exhausted,
+            (None, None) if self.begun == self.tally.ended => Peek::Exhausted,
             // The operation in flight may fail and need a retry.
             (None, None) => Peek::Pending,
-            _ if !context.any_free() => Peek::Pending,
+            _ if !is_any_free => Peek::Pending,
             (step_ns, poll_ns) => {
                 let at_ns = step_ns.into_iter().chain(poll_ns).min().unwrap_or(context.time_ns);
                 Peek::At(at_ns.max(context.time_ns))
@@ -626,26 +616,9 @@ impl Generator for PlannedFaults {
         self.begun += 1;
         Invocation { thread, process: context.process(thread), op }
     }
-}
-
-/// Counts the completions of all threads, which the nemesis-only inner generator does not see.
-struct Tallying<G> {
-    inner: G,
-    tally: Arc<Mutex<Tally>>,
-}
-
-impl<G: Generator> Generator for Tallying<G> {
-    fn peek(&mut self, context: &Context<'_>) -> Peek {
-        self.inner.peek(context)
-    }
-
-    fn take(&mut self, context: &Context<'_>) -> Invocation {
-        self.inner.take(context)
-    }
 
     fn update(&mut self, context: &Context<'_>, event: &Event) {
-        lock(&self.tally).count(event, context.time_ns);
-        self.inner.update(context, event);
+        self.tally.count(event, context.time_ns);
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use labrys_config::TestOptions;
 use labrys_faults::types::{Fault, Target};
 use labrys_seed::Seed;
-use labrys_workloads::generator::Threads;
+use labrys_workloads::generator::{BoxGenerator, GeneratorExt, Threads};
 
 use super::*;
 
@@ -456,7 +456,7 @@ fn a_late_sequence_is_completed_if_it_has_begun() {
         let threads = Threads::new(1, Seed(1));
         if has_begun {
             generator.take(&threads.context(0));
-            lock(&generator.tally).applied.insert(1);
+            generator.tally.applied.insert(1);
         }
         let late = threads.context(500 * NANOSECONDS_PER_MILLISECOND);
         while let Peek::At(_) = generator.peek(&late) {
@@ -544,7 +544,7 @@ fn the_first_fault_waits_until_each_function_has_been_answered() {
     let mut after = |now_ms: u64, f: &str, kind| {
         let now_ns = now_ms * NANOSECONDS_PER_MILLISECOND;
         let event = Event::new(0, now_ns, Process::Client(0), kind, f, Value::Nil);
-        lock(&generator.tally).count(&event, now_ns);
+        generator.tally.count(&event, now_ns);
         generator.peek(&threads.context(now_ns))
     };
     let at = |ms: u64| Peek::At(ms * NANOSECONDS_PER_MILLISECOND);

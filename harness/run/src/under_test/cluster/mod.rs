@@ -312,16 +312,6 @@ impl Cluster {
         self.blocking(move |processes| processes.kill(node)).await
     }
 
-    /// Sends SIGSTOP to the daemon, and waits until it has stopped.
-    pub async fn pause(&self, node: usize) -> Result<()> {
-        self.blocking(move |processes| processes.pause(node)).await
-    }
-
-    /// Sends SIGCONT to the daemon, if it is running.
-    pub async fn resume(&self, node: usize) -> Result<()> {
-        self.blocking(move |processes| processes.resume(node)).await
-    }
-
     /// Notes that all nodes are about to be stopped for good.
     pub(crate) fn begin_teardown(&self) {
         self.processes.torn_down_at.get_or_init(SystemTime::now);
