@@ -124,7 +124,8 @@ impl Fixture {
         for node in 0..3 {
             self.runtime.block_on(self.db.tear_down(node))?;
         }
-        let errors = self.disks.as_mut().ok_or("no disks")?.stop();
+        let mounted = self.disks.as_mut().ok_or("no disks")?.drain(..);
+        let errors: Vec<_> = mounted.filter_map(|disk| disk.stop().err()).collect();
         same("errors", errors.iter().map(ToString::to_string).collect::<Vec<_>>(), Vec::new())?;
         let mounts = std::fs::read_to_string("/proc/self/mountinfo")?;
         same("a disk is still mounted", mounts.contains("labrys-disk"), false)?;

@@ -11,7 +11,7 @@ use labrys_run::doctor::examine;
 use labrys_testbed::lifecycle::ORPHANS_FILE;
 use labrys_testbed::namespaces::{MARKER_VARIABLE, Namespaces, TestNamespaces, namespace_inode};
 use labrys_testbed::probe::{Diagnosis, ProbeStatus};
-use labrys_testbed::{Liveness, NetnsTestbed, TestbedIdentity};
+use labrys_testbed::{Testbed, TestbedIdentity};
 use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::unistd::{Pid, getpgrp};
 use serde::{Deserialize, Serialize};
@@ -275,12 +275,12 @@ struct Parked {
 /// killed.
 fn park(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let directory = arguments.first().ok_or("no directory")?;
-    let testbed = NetnsTestbed::build(
-        namespaces,
+    let testbed = Testbed::netns(
+        Some(namespaces),
         &labrys_config::inventory::numbered_names(3),
         &Path::new(directory).join("nodes"),
     )?;
-    let hosts = testbed.hosts();
+    let hosts = testbed.hosts.into_iter().map(|(host, _)| host).collect::<Vec<_>>();
     hosts[0].run("iptables", &["-w", "-A", "INPUT", "-s", "10.0.0.2", "-j", "DROP"])?;
     let mount_point = Path::new(directory).join("mount");
     std::fs::create_dir_all(&mount_point)?;
@@ -301,7 +301,7 @@ fn park(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     };
     let daemon = hosts[1].start_daemon(&spec)?;
     let parked = Parked {
-        identity: testbed.config().identity.clone(),
+        identity: testbed.netns.ok_or("no namespaces")?.identity,
         harness_pid_inside: std::process::id().cast_signed(),
         daemon_pid_inside: daemon.pid,
     };
@@ -364,7 +364,7 @@ fn kill_leaves_nothing(identity: Identity, victim: Victim) -> Result {
         }
     }
     eventually("the testbed is gone", || {
-        parked.identity.liveness().is_ok_and(|state| state == Liveness::Gone)
+        parked.identity.holder().is_ok_and(|init| init.is_none())
     })?;
     eventually("no process holds its namespaces", || {
         holders(&parked.identity, &before).is_ok_and(|holders| holders.is_empty())
@@ -378,7 +378,7 @@ fn a_testbed_can_be_ended_from_outside(identity: Identity) -> Result {
     let directory_name = directory.path().to_string_lossy().into_owned();
     let mut running = Scenario::new(identity, "park", &[&directory_name]).start()?;
     let parked: Parked = serde_json::from_str(&running.line()?)?;
-    let Liveness::Alive { init } = parked.identity.liveness()? else {
+    let Some(init) = parked.identity.holder()? else {
         return Err("a running testbed is reported as gone".into());
     };
     same("init is a child of the parent", parent_of(init.pid)?, running.pid())?;
@@ -391,13 +391,13 @@ fn a_testbed_can_be_ended_from_outside(identity: Identity) -> Result {
     };
     let rebooted = TestbedIdentity { boot_id: "another".to_owned(), ..parked.identity.clone() };
     for other in [later, rebooted] {
-        same("another testbed", other.liveness()?, Liveness::Gone)?;
+        same("another testbed", other.holder()?, None)?;
         same("another testbed is ended", other.end()?, false)?;
     }
     same("the first call ends the testbed", parked.identity.end()?, true)?;
     same("exit code", running.finish()?.code, Some(255))?;
     same("the second call ends the testbed", parked.identity.end()?, false)?;
-    same("liveness", parked.identity.liveness()?, Liveness::Gone)
+    same("liveness", parked.identity.holder()?, None)
 }
 
 fn processes() -> Result<Vec<i32>> {

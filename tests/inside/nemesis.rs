@@ -18,7 +18,7 @@ use labrys_nemesis::{
     limit_cpu, read_journal, serve,
 };
 use labrys_run::under_test::{Cluster, set_up_and_start, wait_until_recovered};
-use labrys_testbed::disks::Disks;
+use labrys_testbed::disks::Disk;
 use labrys_testbed::namespaces::TestNamespaces;
 use labrys_testbed::{NetnsTestbedConfig, hosts_from};
 use serde::{Deserialize, Serialize};
@@ -65,7 +65,7 @@ pub struct Fixture {
     pub db: Cluster,
     pub config: NemesisConfig,
     pub runtime: tokio::runtime::Runtime,
-    pub disks: Option<Disks>,
+    pub disks: Option<Vec<Disk>>,
     /// The file that the user command `raise` creates.
     pub flag: PathBuf,
     nemesis: RefCell<Option<Child>>,

@@ -65,7 +65,7 @@ pub fn skip_reason(identity: Identity) -> Option<String> {
 
 /// A scenario's entry point: acts as the parent outside the namespaces, and runs the body inside.
 pub fn main(arguments: &[String]) -> ExitCode {
-    match enter(None) {
+    match enter() {
         Ok(Entered::Inside(namespaces)) => inside(&namespaces, arguments),
         Ok(Entered::Finished { exit_code, message, .. }) => {
             if let Some(message) = message {

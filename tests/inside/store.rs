@@ -12,10 +12,10 @@ use labrys_faults::types::DiskKind;
 use labrys_host::{Host, ProcessState, Signal};
 use labrys_run::under_test::{Cluster, set_up_and_start, wait_until_ready, wait_until_recovered};
 use labrys_seed::Seed;
-use labrys_testbed::disks::Disks;
+use labrys_testbed::disks::Disk;
 use labrys_testbed::namespaces::TestNamespaces;
 use labrys_testbed::process::wait_for;
-use labrys_testbed::{NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS, hosts_from};
+use labrys_testbed::{NetnsTestbedConfig, OBSERVER_ADDRESS, Testbed, hosts_from};
 
 use super::scenario::{
     Body, Identity, Result, Scenario, contains, eventually, open_directory, same,
@@ -78,15 +78,18 @@ pub fn cluster_on(
     defects: &[&str],
     options: &[&str],
     (clock, disk): (Option<NodeClock>, Option<(&[String], DiskKind)>),
-) -> Result<(Cluster, NetnsTestbedConfig, Option<Disks>)> {
-    let testbed = NetnsTestbed::build(
-        namespaces,
+) -> Result<(Cluster, NetnsTestbedConfig, Option<Vec<Disk>>)> {
+    let Testbed { hosts, netns, .. } = Testbed::netns(
+        Some(namespaces),
         &labrys_config::inventory::numbered_names(count),
         &Path::new(directory).join("nodes"),
     )?;
-    let directories = testbed.config().nodes.iter().map(|node| node.directory.clone());
-    let hosts: Vec<_> = testbed.hosts().into_iter().zip(directories).collect();
-    let start = |(program, kind): (&[String], DiskKind)| Disks::start(hosts.clone(), program, kind);
+    let start = |(program, kind): (&[String], DiskKind)| {
+        hosts
+            .iter()
+            .map(|node| Disk::start(node.clone(), program, kind))
+            .collect::<std::result::Result<Vec<_>, _>>()
+    };
     let disks = disk.map(start).transpose()?;
     let system = system()?;
     let settings = ClusterSettings {
@@ -98,7 +101,7 @@ pub fn cluster_on(
         observer_address: Some(OBSERVER_ADDRESS.into()),
         ..ClusterSettings::new(find_program(&system)?, Seed(7))
     };
-    Ok((Cluster::new(&system, hosts, &settings)?, testbed.config().clone(), disks))
+    Ok((Cluster::new(&system, hosts, &settings)?, netns.ok_or("no namespaces")?, disks))
 }
 
 pub fn runtime() -> Result<tokio::runtime::Runtime> {

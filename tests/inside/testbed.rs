@@ -10,8 +10,7 @@ use std::time::{Duration, Instant};
 use labrys_host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
 use labrys_testbed::namespaces::TestNamespaces;
 use labrys_testbed::{
-    LocalHost, NetnsTestbed, NetnsTestbedConfig, TestbedIdentity, TestbedNode, hosts_from,
-    lifecycle,
+    LocalHost, NetnsTestbedConfig, Testbed, TestbedIdentity, TestbedNode, hosts_from, lifecycle,
 };
 
 use super::scenario::{
@@ -46,12 +45,22 @@ fn directory_of(arguments: &[String]) -> Result<&Path> {
     Ok(Path::new(arguments.first().ok_or("no directory")?))
 }
 
-fn build(namespaces: &TestNamespaces, count: usize, arguments: &[String]) -> Result<NetnsTestbed> {
-    Ok(NetnsTestbed::build(
-        namespaces,
+/// A testbed of network namespaces.
+struct Built {
+    hosts: Vec<Arc<dyn Host>>,
+    config: NetnsTestbedConfig,
+}
+
+fn build(namespaces: &TestNamespaces, count: usize, arguments: &[String]) -> Result<Built> {
+    let testbed = Testbed::netns(
+        Some(namespaces),
         &labrys_config::inventory::numbered_names(count),
         &directory_of(arguments)?.join("nodes"),
-    )?)
+    )?;
+    Ok(Built {
+        hosts: testbed.hosts.into_iter().map(|(host, _)| host).collect(),
+        config: testbed.netns.ok_or("no namespaces")?,
+    })
 }
 
 fn shell(directory: &Path, script: &str) -> DaemonSpec {
@@ -69,9 +78,9 @@ fn five_nodes(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let begin = Instant::now();
     let testbed = build(namespaces, 5, arguments)?;
     println!("built in {} ms", begin.elapsed().as_millis());
-    let hosts = testbed.hosts();
+    let hosts = testbed.hosts;
     same("hosts", hosts.len(), 5)?;
-    for (host, node) in hosts.iter().zip(&testbed.config().nodes) {
+    for (host, node) in hosts.iter().zip(&testbed.config.nodes) {
         same("address", host.address(), node.address)?;
         let addresses = host.run("ip", &["-oneline", "address", "show"])?;
         contains(&addresses, &format!("eth0    inet {}/24", node.address))?;
@@ -85,7 +94,7 @@ fn five_nodes(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
 
 fn endless(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let testbed = build(namespaces, 1, arguments)?;
-    let host = local_host(&testbed.config().nodes[0])?;
+    let host = local_host(&testbed.config.nodes[0])?;
     // The shell's child holds the output pipes too, so `run_within` would hang if it killed only
     // the shell.
     let number = directory_of(arguments)?.join("number");
@@ -104,8 +113,8 @@ fn endless(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
 fn urgent(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     const GROUP: &str = "/proc/self/autogroup";
     let testbed = build(namespaces, 1, arguments)?;
-    let plain = &testbed.hosts()[0];
-    let urgent = &hosts_from(testbed.config())?[0];
+    let plain = &testbed.hosts[0];
+    let urgent = &hosts_from(&testbed.config)?[0];
     plain.run("sh", &["-c", &format!("printf %s -1 > {GROUP}")])?;
     contains(plain.run("cat", &[GROUP])?, "nice 0")?;
     contains(urgent.run("cat", &[GROUP])?, "nice -10")?;
@@ -121,7 +130,7 @@ pub fn local_host(node: &TestbedNode) -> Result<LocalHost> {
 
 fn cut(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let testbed = build(namespaces, 3, arguments)?;
-    let hosts = testbed.config().nodes.iter().map(local_host).collect::<Result<Vec<_>>>()?;
+    let hosts = testbed.config.nodes.iter().map(local_host).collect::<Result<Vec<_>>>()?;
     let [first, second, third] = &hosts[..] else { return Err("three nodes".into()) };
     let target = SocketAddr::new(first.address(), 7000);
     let _listener = first.in_network(|| TcpListener::bind(target))??;
@@ -146,7 +155,7 @@ fn cut(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
 
 fn daemon(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let testbed = build(namespaces, 1, arguments)?;
-    let host = &testbed.hosts()[0];
+    let host = &testbed.hosts[0];
     let directory = directory_of(arguments)?;
     let log = directory.join("logs/daemon.log");
     same("before the first start", host.daemon()?, None)?;
@@ -202,7 +211,7 @@ fn exits(
 
 fn unexpected_end(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let testbed = build(namespaces, 1, arguments)?;
-    let host = &testbed.hosts()[0];
+    let host = &testbed.hosts[0];
     let directory = directory_of(arguments)?;
     let mut wanted = Vec::new();
     for (script, exit_code, killed_by) in [
@@ -212,13 +221,13 @@ fn unexpected_end(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     ] {
         host.start_daemon(&shell(directory, script))?;
         wanted.push((exit_code, killed_by, false));
-        eventually("the exit is recorded", || exits(host, testbed.config()) == wanted)?;
+        eventually("the exit is recorded", || exits(host, &testbed.config) == wanted)?;
     }
     for (signal, number) in [(Signal::Kill, 9), (Signal::Terminate, 15)] {
         let daemon = host.start_daemon(&shell(directory, "exec sleep 1000"))?;
         host.signal(daemon, signal)?;
         wanted.push((None, Some(number), true));
-        eventually("the exit is recorded as expected", || exits(host, testbed.config()) == wanted)?;
+        eventually("the exit is recorded as expected", || exits(host, &testbed.config) == wanted)?;
     }
     let missing = DaemonSpec { program: "/no/such/program".into(), ..shell(directory, "") };
     contains(
@@ -242,7 +251,7 @@ fn process_in(directory: &Path, name: &str) -> Result<ProcessIdentity> {
 
 fn detached(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let testbed = build(namespaces, 1, arguments)?;
-    let host = &testbed.hosts()[0];
+    let host = &testbed.hosts[0];
     let directory = directory_of(arguments)?;
     let sleeper =
         |name: &str| format!("sh -c 'echo $$ > {}/{name}; exec sleep 1000'", directory.display());
@@ -282,7 +291,7 @@ fn detached(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
 
 fn unknown_listener(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let testbed = build(namespaces, 1, arguments)?;
-    let node = &testbed.config().nodes[0];
+    let node = &testbed.config.nodes[0];
     let host = local_host(node)?;
     host.start_daemon(&shell(directory_of(arguments)?, "exec sleep 1000"))?;
     same("without a listener", host.has_unknown_listener(7000)?, false)?;
@@ -294,9 +303,9 @@ fn unknown_listener(namespaces: &TestNamespaces, arguments: &[String]) -> Result
 /// daemon and starts a new one.
 fn share(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let testbed = build(namespaces, 2, arguments)?;
-    let host = &testbed.hosts()[0];
+    let host = &testbed.hosts[0];
     let directory = directory_of(arguments)?;
-    let config = serde_json::to_string(testbed.config())?;
+    let config = serde_json::to_string(&testbed.config)?;
     let mine = host.start_daemon(&shell(directory, "exec sleep 1000"))?;
 
     let as_nemesis = |config: &str| {
@@ -318,19 +327,19 @@ fn share(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let theirs = host.daemon()?.ok_or("no daemon")?;
     same("the new daemon equals the old one", theirs == mine, false)?;
     eventually("the first daemon's exit is recorded as expected", || {
-        exits(host, testbed.config()) == [(None, Some(9), true)]
+        exits(host, &testbed.config) == [(None, Some(9), true)]
     })?;
 
     // The new daemon is an orphan, so only init sees its exit.
     host.write_file(&directory.join("data/stop"), b"")?;
     eventually("the second daemon's exit is recorded as unexpected", || {
-        exits(host, testbed.config()) == [(None, Some(9), true), (Some(42), None, false)]
+        exits(host, &testbed.config) == [(None, Some(9), true), (Some(42), None, false)]
     })?;
 
-    let identity = &testbed.config().identity;
+    let identity = &testbed.config.identity;
     let later =
         TestbedIdentity { init_start_ticks: identity.init_start_ticks + 1, ..identity.clone() };
-    let other = NetnsTestbedConfig { identity: later, ..testbed.config().clone() };
+    let other = NetnsTestbedConfig { identity: later, ..testbed.config.clone() };
     let refused = hosts_from(&other).err().ok_or("hosts of another testbed")?;
     contains(refused, "belongs to a different testbed")
 }
@@ -356,7 +365,7 @@ fn full_disk(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let flags = nix::mount::MsFlags::empty();
     nix::mount::mount(Some("tmpfs"), &nodes, Some("tmpfs"), flags, Some("size=64k"))?;
     let testbed = build(namespaces, 1, arguments)?;
-    let host = &testbed.hosts()[0];
+    let host = &testbed.hosts[0];
     // Fill the disk completely.
     let full = std::fs::write(nodes.join("ballast"), vec![0_u8; 1 << 17]).expect_err("64 KiB");
     same("ballast", full.kind(), ErrorKind::StorageFull)?;
@@ -373,8 +382,8 @@ fn full_disk(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
 
 fn node_count(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     for count in [0, 251] {
-        let refused = NetnsTestbed::build(
-            namespaces,
+        let refused = Testbed::netns(
+            Some(namespaces),
             &labrys_config::inventory::numbered_names(count),
             directory_of(arguments)?,
         )

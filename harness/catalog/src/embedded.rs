@@ -10,6 +10,9 @@ pub static DIRECTORIES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../system
 /// File name of a system's description.
 pub const DESCRIPTION: &str = "system.toml";
 
+/// File name of the description of one plain node of a system, as a service would use it.
+pub const ROLE: &str = "role.toml";
+
 /// Returns the names of the built-in systems, sorted.
 pub fn names() -> Vec<&'static str> {
     let directories = DIRECTORIES

@@ -13,7 +13,7 @@ use labrys_config::{ClockControl, TestConfig, TestbedKind};
 use labrys_faults::types::{DiskKind, Family, Schedule, Scheduled};
 use labrys_host::{LIBFAKETIME_FIX, SharedNetwork, find_libfaketime};
 use labrys_nemesis::RunTag;
-use labrys_testbed::disks::{DISK_PROCESS, Disks, disk_program};
+use labrys_testbed::disks::{DISK_PROCESS, Disk, disk_program};
 use labrys_testbed::namespaces::TestNamespaces;
 use labrys_testbed::{OBSERVER_ADDRESS, Testbed};
 
@@ -27,7 +27,7 @@ pub(crate) struct Deployment {
     /// A warning that lists the files beside the description that were not uploaded, if any.
     pub upload_warning: Option<String>,
     /// Fault-injecting disks, if the run needs them.
-    disks: Vec<Disks>,
+    disks: Vec<Disk>,
     pub cluster: Arc<Cluster>,
     /// The network of each running node, if it is on another machine.
     pub networks: Vec<SharedNetwork>,
@@ -117,12 +117,10 @@ impl Deployment {
         }
         // The files may be on the disks.
         warnings.extend(tokio::task::block_in_place(|| self.cluster.close_log_files()));
-        for disks in &mut self.disks {
-            warnings.extend(
-                tokio::task::block_in_place(|| disks.stop())
-                    .iter()
-                    .map(|error| format!("unmounting: {error}")),
-            );
+        for disk in self.disks.drain(..) {
+            if let Err(error) = tokio::task::block_in_place(|| disk.stop()) {
+                warnings.push(format!("unmounting: {error}"));
+            }
         }
         warnings
     }
@@ -162,7 +160,7 @@ fn set_up(
     testbed: &Testbed,
     program: PathBuf,
     directory: &RunDirectory,
-) -> Result<(Vec<Disks>, Arc<Cluster>)> {
+) -> Result<(Vec<Disk>, Arc<Cluster>)> {
     let has = |families: &[Family]| {
         schedule.faults.iter().any(|fault| families.contains(&fault.fault.family()))
     };
@@ -208,7 +206,7 @@ fn set_up(
             }
             None => disk_program(),
         };
-        Disks::start(vec![node.clone()], &program, config.disk)
+        Disk::start(node.clone(), &program, config.disk)
     };
     let disks = if disk_faults {
         testbed.hosts.iter().map(start_disk).collect::<Result<_, _>>()?

@@ -16,7 +16,7 @@ use labrys_host::{Host, find_libfaketime};
 use labrys_import::memory::mount_point;
 use labrys_nemesis::RuleKind;
 use labrys_testbed::LocalHost;
-use labrys_testbed::disks::{self, Disks};
+use labrys_testbed::disks::{self, Disk};
 use labrys_testbed::image::INSTALL_IMAGE_TOOLS;
 use labrys_testbed::namespaces::{NoNamespaces, TestNamespaces};
 use labrys_testbed::probe::{
@@ -157,15 +157,15 @@ fn ext4() -> ProbeResult {
 fn disk(kind: DiskKind) -> Result<(), String> {
     let directory = Path::new(SCRATCH).join(kind.to_string());
     let host: Arc<dyn Host> = Arc::new(local_host(&directory)?);
-    let node = vec![(host, directory.clone())];
-    let mut disks =
-        Disks::start(node, &disks::disk_program(), kind).map_err(|error| error.to_string())?;
+    let node = (host, directory.clone());
+    let disk =
+        Disk::start(node, &disks::disk_program(), kind).map_err(|error| error.to_string())?;
     let write = || std::fs::write(disks::mount_point(&directory).join("probe"), "x");
     let written =
         labrys_nemesis::with_syncs_reported(&disks::command_file(&directory), write).flatten();
-    let stopped = disks.stop();
+    let stopped = disk.stop();
     written.map_err(|error| error.to_string())?;
-    stopped.first().map_or(Ok(()), |error| Err(error.to_string()))
+    stopped.map_err(|error| error.to_string())
 }
 
 /// Checks that libfaketime moves a program's clock to another year.

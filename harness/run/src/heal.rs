@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use labrys_config::run_directory::RunDirectory;
 use labrys_nemesis::{JournalState, read_journal, remove_control_groups};
 use labrys_testbed::process::wait_for;
-use labrys_testbed::{Liveness, NetnsTestbedConfig, SshTestbedConfig};
+use labrys_testbed::{Holder, NetnsTestbedConfig, SshTestbedConfig};
 
 /// How long the kernel may take to tear down the namespaces after their init is killed. Generous,
 /// because the wait ends as soon as they are gone.
@@ -64,9 +64,9 @@ pub struct LocalRun {
 }
 
 impl LocalRun {
-    /// Returns whether it is still running.
-    pub fn liveness(&self) -> Result<Liveness> {
-        Ok(self.testbed.identity.liveness()?)
+    /// Returns its first process if it is still running.
+    pub fn holder(&self) -> Result<Option<Holder>> {
+        Ok(self.testbed.identity.holder()?)
     }
 
     /// Returns the number of faults that its journal lists as applied. They end with the
@@ -78,7 +78,7 @@ impl LocalRun {
     /// Kills it, and waits until its namespaces are gone.
     pub fn end(&self) -> Result<()> {
         self.testbed.identity.end()?;
-        let is_gone = || anyhow::Ok((self.liveness()? == Liveness::Gone).then_some(()));
+        let is_gone = || anyhow::Ok(self.holder()?.is_none().then_some(()));
         wait_for(TEARDOWN_TIMEOUT, is_gone)?.with_context(|| {
             format!(
                 "the run's init was killed, but its namespaces still exist after {} s",

@@ -11,7 +11,7 @@ use labrys_config::error::usage;
 use labrys_config::{Concurrency, NO_WORKLOAD, TestOptions, TestbedKind, interrupt, invalid};
 use labrys_seed::Seed;
 use labrys_testbed::namespaces::TestNamespaces;
-use labrys_testbed::{NetnsTestbed, OBSERVER_ADDRESS};
+use labrys_testbed::{OBSERVER_ADDRESS, Testbed};
 use serde::{Deserialize, Serialize};
 
 use crate::recorded::result::RunResult;
@@ -112,12 +112,11 @@ impl SystemCheck {
     ) -> Result<bool> {
         let program = find_programs(system).and_then(|_| find_program(system))?;
         let nodes = self.nodes.or(system.description.defaults.nodes).unwrap_or(3);
-        let testbed = NetnsTestbed::build(
-            namespaces,
+        let testbed = Testbed::netns(
+            Some(namespaces),
             &system.description.node_names(nodes),
             &directory.join("nodes"),
         )?;
-        let directories = testbed.config().nodes.iter().map(|node| node.directory.clone());
         let settings = ClusterSettings {
             options: self.option.clone(),
             observer_address: Some(OBSERVER_ADDRESS.into()),
@@ -125,8 +124,7 @@ impl SystemCheck {
             scratch: Some(directory.to_owned()),
             ..workload.adapt(ClusterSettings::new(program, Seed(1)), &system.description)
         };
-        let hosts = testbed.hosts().into_iter().zip(directories).collect();
-        let cluster = Cluster::new(system, hosts, &settings)?;
+        let cluster = Cluster::new(system, testbed.hosts, &settings)?;
         let trial = Trial::new(&cluster, workload, self.recovery_timeout)
             .run(|what, status| tell(Message::Step(what.to_owned(), status)));
         let runtime = tokio::runtime::Runtime::new()?;

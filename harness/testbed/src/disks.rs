@@ -1,4 +1,4 @@
-//! [`Disks`]: fault-injecting disks that can lose power, fill up, fail and corrupt data.
+//! [`Disk`]: a fault-injecting disk that can lose power, fill up, fail and corrupt data.
 //!
 //! Each disk is a process ([`labrys_nemesis::run_disk`]) that mounts a file system over a
 //! subdirectory of its node's directory. The disk's contents are stored in that same subdirectory,
@@ -39,45 +39,33 @@ pub fn command_file(directory: &Path) -> PathBuf {
     directory.join("disk.json")
 }
 
-/// The disks of a testbed.
-pub struct Disks {
-    nodes: Vec<(Arc<dyn Host>, PathBuf)>,
+/// The disk of a node.
+pub struct Disk {
+    host: Arc<dyn Host>,
+    directory: PathBuf,
 }
 
-impl Disks {
-    /// Mounts a disk for each node, given as host and directory. `program` starts a disk process.
-    /// If any mount fails, the earlier ones are unmounted.
+impl Disk {
+    /// Mounts a disk for a node, given as host and directory. `program` starts a disk process.
     pub fn start(
-        nodes: Vec<(Arc<dyn Host>, PathBuf)>,
+        (host, directory): (Arc<dyn Host>, PathBuf),
         program: &[String],
         kind: DiskKind,
-    ) -> Result<Disks, HostError> {
-        let mut disks = Disks { nodes: Vec::new() };
-        for (host, directory) in nodes {
-            let command = command_file(&directory);
-            let mount = mount_point(&directory);
-            if let Err(error) =
-                start_disk(&*host, program, &command, (&mount, kind), Timeouts::default())
-            {
-                disks.stop();
-                return Err(error);
-            }
-            disks.nodes.push((host, directory));
-        }
-        Ok(disks)
+    ) -> Result<Disk, HostError> {
+        let mount = mount_point(&directory);
+        start_disk(
+            &*host,
+            program,
+            &command_file(&directory),
+            (&mount, kind),
+            Timeouts::default(),
+        )?;
+        Ok(Disk { host, directory })
     }
 
-    /// Unmounts all disks, and returns the errors.
-    pub fn stop(&mut self) -> Vec<HostError> {
-        let stop = |(host, directory): (Arc<dyn Host>, PathBuf)| {
-            stop_disk(
-                &*host,
-                &command_file(&directory),
-                &mount_point(&directory),
-                Timeouts::default(),
-            )
-            .err()
-        };
-        self.nodes.drain(..).filter_map(stop).collect()
+    /// Unmounts the disk.
+    pub fn stop(self) -> Result<(), HostError> {
+        let Disk { host, directory } = self;
+        stop_disk(&*host, &command_file(&directory), &mount_point(&directory), Timeouts::default())
     }
 }

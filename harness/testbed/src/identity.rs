@@ -36,16 +36,6 @@ pub struct Holder {
     pub name: String,
 }
 
-/// Whether a testbed exists.
-#[allow(missing_docs, reason = "self-explanatory")]
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Liveness {
-    // The kernel has removed everything.
-    Gone,
-    // Killing `init` removes everything.
-    Alive { init: Holder },
-}
-
 impl TestbedIdentity {
     /// Returns the identity of the testbed that this process runs in, given the inodes of the
     /// nodes' network namespaces.
@@ -61,22 +51,23 @@ impl TestbedIdentity {
         })
     }
 
-    /// Returns whether the testbed exists, seen from any ancestor PID namespace. O(processes).
+    /// Returns the testbed's init process, seen from any ancestor PID namespace, or `None` if the
+    /// kernel has removed the testbed. O(processes).
     ///
     /// Processes that this user may not inspect cannot belong to this user's testbed, and are
     /// skipped. Fails if `/proc` cannot be listed, so that a live testbed is never reported as
     /// gone.
-    pub fn liveness(&self) -> std::io::Result<Liveness> {
+    pub fn holder(&self) -> std::io::Result<Option<Holder>> {
         if boot_id()? != self.boot_id {
-            return Ok(Liveness::Gone);
+            return Ok(None);
         }
         // If the recorded init process is gone, so is the testbed. Any other processes belong to
         // another namespace that has reused the inode.
         let Some(pid) = process::all()?.into_iter().find(|pid| self.is_init(*pid)) else {
-            return Ok(Liveness::Gone);
+            return Ok(None);
         };
         let name = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-        Ok(Liveness::Alive { init: Holder { pid, name: name.trim().to_owned() } })
+        Ok(Some(Holder { pid, name: name.trim().to_owned() }))
     }
 
     /// Returns whether the testbed was created on this machine since its last boot.
@@ -87,7 +78,7 @@ impl TestbedIdentity {
     /// Destroys the testbed by killing its init process. Idempotent. Returns whether the testbed
     /// existed.
     pub fn end(&self) -> std::io::Result<bool> {
-        let Liveness::Alive { init } = self.liveness()? else { return Ok(false) };
+        let Some(init) = self.holder()? else { return Ok(false) };
         let init = ProcessIdentity { pid: init.pid, start_ticks: self.init_start_ticks };
         match process::send(init, Signal::Kill) {
             Ok(()) => Ok(true),

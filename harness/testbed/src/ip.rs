@@ -4,12 +4,13 @@
 //! namespace, in parallel.
 
 use std::io::{ErrorKind, Write};
-use std::net::{IpAddr, Ipv4Addr};
-use std::process::{Child, Command, Stdio};
+use std::net::IpAddr;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use super::TestbedNode;
+use super::{HARNESS_ADDRESS, OBSERVER_ADDRESS, TestbedNode};
+use crate::process::{in_parallel, path_with_system_directories};
 
 /// The network device in each node's namespace.
 const NODE_DEVICE: &str = "eth0";
@@ -24,32 +25,34 @@ const CANNOT_RUN: &str =
     "cannot run `ip` of the package iproute2 (`sudo apt-get install iproute2`)";
 
 pub fn set_loopback_up() -> Result<()> {
-    finish(start(None, "link set dev lo up\n".to_owned())?)
+    run(None, "link set dev lo up\n")
 }
 
 /// Creates the nodes' namespaces, the bridge, and a veth pair from the bridge to each node. The
-/// nodes' ends stay down. The first of `switch_addresses` is the default source address.
+/// nodes' ends stay down.
 ///
 /// Works in the current network namespace. The caller must ensure that this is not the machine's
 /// own namespace. After an error, the kernel removes partial state along with the namespaces.
-pub fn build_switch(switch_addresses: &[Ipv4Addr], nodes: &[TestbedNode]) -> Result<()> {
-    finish(start(None, switch_script(switch_addresses, nodes))?)
+pub fn build_switch(nodes: &[TestbedNode]) -> Result<()> {
+    run(None, &switch_script(nodes))
 }
 
 /// Assigns each node its address and brings its devices up, in parallel.
 pub fn set_nodes_up(nodes: &[TestbedNode]) -> Result<()> {
-    let running = nodes.iter().map(|node| start(Some(&node.name), node_script(node.address)));
-    running.collect::<Result<Vec<_>>>()?.into_iter().try_for_each(finish)
+    in_parallel(nodes, |node| run(Some(&node.name), &node_script(node.address)))
+        .into_iter()
+        .collect()
 }
 
 /// Returns the commands for the harness's namespace. Each veth pair is created with its far end
 /// already in the node's namespace.
 ///
 /// Spanning tree and multicast snooping are off, so the bridge forwards immediately.
-fn switch_script(switch_addresses: &[Ipv4Addr], nodes: &[TestbedNode]) -> String {
+fn switch_script(nodes: &[TestbedNode]) -> String {
     let mut script =
         format!("link add {BRIDGE} type bridge stp_state 0 forward_delay 0 mcast_snooping 0\n");
-    for address in switch_addresses {
+    // The first is the default source address.
+    for address in [HARNESS_ADDRESS, OBSERVER_ADDRESS] {
         script += &format!("address add {address}/{PREFIX_LENGTH} dev {BRIDGE}\n");
     }
     // The name of a device has at most 15 bytes, which a role may exceed.
@@ -71,19 +74,13 @@ fn node_script(address: IpAddr) -> String {
     )
 }
 
-struct Running {
-    child: Child,
-    arguments: String,
-    script: String,
-}
-
-fn start(namespace: Option<&str>, script: String) -> Result<Running> {
+fn run(namespace: Option<&str>, script: &str) -> Result<()> {
     let mut arguments: Vec<&str> = namespace.map_or_else(Vec::new, |name| vec!["-netns", name]);
     arguments.extend(["-batch", "-"]);
     let mut command = Command::new("ip");
     command.args(&arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     // The run's init process calls this too, and its `PATH` may lack the system directories.
-    command.env("PATH", crate::process::path_with_system_directories());
+    command.env("PATH", path_with_system_directories());
     let mut child = command.spawn().context(CANNOT_RUN)?;
     if let Some(mut input) = child.stdin.take() {
         // The script fits in the pipe's buffer. If `ip` exits without reading it, its own error is
@@ -95,15 +92,11 @@ fn start(namespace: Option<&str>, script: String) -> Result<Running> {
             _ => {}
         }
     }
-    Ok(Running { child, arguments: arguments.join(" "), script })
-}
-
-fn finish(running: Running) -> Result<()> {
-    let Running { child, arguments, script } = running;
     let output = child.wait_with_output().context(CANNOT_RUN)?;
     let detail = String::from_utf8_lossy(&output.stderr);
     let detail = detail.trim();
     let status = output.status;
+    let arguments = arguments.join(" ");
     ensure!(
         status.success(),
         "`ip {arguments}` failed: {detail} ({status}); its commands were:\n{script}"
@@ -122,8 +115,7 @@ mod tests {
     fn one_batch_creates_the_bridge_and_all_links() {
         let nodes =
             nodes_of(&labrys_config::inventory::numbered_names(2), Path::new("nodes")).unwrap();
-        let script =
-            switch_script(&[Ipv4Addr::new(10, 0, 0, 254), Ipv4Addr::new(10, 0, 0, 253)], &nodes);
+        let script = switch_script(&nodes);
         let lines: Vec<&str> = script.lines().collect();
         assert_eq!(
             lines,

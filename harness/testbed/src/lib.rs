@@ -2,7 +2,7 @@
 //!
 //! A [`Testbed`] provides a [`labrys_host::Host`] for each node. There are three kinds:
 //!
-//! - [`NetnsTestbed`]: one network namespace per node, joined by a bridge. It lives inside the
+//! - [`Testbed::netns`]: one network namespace per node, joined by a bridge. It lives inside the
 //!   namespaces that [`namespaces::enter`] creates, so the kernel removes it however the run ends.
 //! - [`SshTestbed`]: machines reached by ssh, each with an [`agent`].
 //! - [`Testbed::attached`]: a cluster that is already running. The inventory says how to find
@@ -37,9 +37,9 @@ mod testbed;
 
 pub use agent::examine::{Feature, Installed, Needs};
 pub use fault_link::FaultLink;
-pub use identity::{Holder, Liveness, TestbedIdentity};
+pub use identity::{Holder, TestbedIdentity};
 pub use local_host::LocalHost;
-pub use netns::{HARNESS_ADDRESS, NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS, hosts_from};
+pub use netns::{HARNESS_ADDRESS, NetnsTestbedConfig, OBSERVER_ADDRESS, hosts_from};
 pub use node::TestbedNode;
 pub use ssh::{
     Healing, LocalFiles, RemotePrograms, SYSTEM_DIRECTORY, SshRequest, SshTestbed,

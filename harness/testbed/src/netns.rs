@@ -1,4 +1,4 @@
-//! [`NetnsTestbed`]: nodes `n1` … `nN`, each a network namespace, joined by a bridge in the
+//! [`Testbed::netns`]: nodes `n1` … `nN`, each a network namespace, joined by a bridge in the
 //! harness's network namespace.
 //!
 //! ```text
@@ -9,7 +9,7 @@
 //!      …
 //! ```
 //!
-//! The testbed can only be built inside the run's namespaces: [`NetnsTestbed::build`] requires
+//! The testbed can only be built inside the run's namespaces: [`Testbed::netns`] requires
 //! [`TestNamespaces`], and also checks that the network namespace is not the host's. There is no
 //! teardown: the kernel removes everything with the namespaces.
 
@@ -24,7 +24,7 @@ use labrys_host::{CLIENTS, Host};
 use labrys_simulator::control::{Request, request};
 use serde::{Deserialize, Serialize};
 
-use super::{LocalHost, TestbedIdentity, TestbedNode, ip};
+use super::{LocalHost, Testbed, TestbedIdentity, TestbedNode, ip};
 use crate::namespaces::{TestNamespaces, namespace_inode};
 use crate::process::eventually;
 
@@ -43,7 +43,7 @@ const DISCARD_PORT: u16 = 9;
 /// Time for a new network to become fully connected. It normally takes milliseconds.
 const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(crate) const NOT_INSIDE: &str = "refusing to configure a network outside the test's namespaces";
+const NOT_INSIDE: &str = "refusing to configure a network outside the test's namespaces";
 
 impl TestbedNode {
     fn namespace(&self) -> PathBuf {
@@ -65,22 +65,16 @@ pub struct NetnsTestbedConfig {
     pub is_supervised: bool,
 }
 
-/// Nodes in network namespaces on this machine.
-#[derive(Clone, Debug)]
-pub struct NetnsTestbed {
-    config: NetnsTestbedConfig,
-    hosts: Vec<LocalHost>,
-}
-
-impl NetnsTestbed {
+impl Testbed {
     /// Builds nodes with these names, each with a directory in `nodes_directory`, and waits until
     /// the network is fully connected. After an error, the kernel removes partial state along with
-    /// the namespaces.
-    pub fn build(
-        namespaces: &TestNamespaces,
+    /// the namespaces. Fails outside the run's namespaces.
+    pub fn netns(
+        namespaces: Option<&TestNamespaces>,
         names: &[String],
         nodes_directory: &Path,
-    ) -> Result<NetnsTestbed> {
+    ) -> Result<Testbed> {
+        let namespaces = namespaces.context(NOT_INSIDE)?;
         let here = inode(Path::new("/proc/self/ns/net"))?;
         ensure!(
             here != namespaces.outside().network && here == namespaces.inside().network,
@@ -91,51 +85,42 @@ impl NetnsTestbed {
             std::path::absolute(nodes_directory).context("the directory of the nodes")?;
         let nodes = nodes_of(names, &nodes_directory)?;
         disable_ipv6();
-        ip::build_switch(&[HARNESS_ADDRESS, OBSERVER_ADDRESS], &nodes)?;
+        ip::build_switch(&nodes)?;
 
         let identity = identity_of(&nodes)?;
         let config = NetnsTestbedConfig { identity, nodes, is_supervised: false };
         let hosts = local_hosts(&config)?;
         hosts.iter().try_for_each(|host| host.in_network(disable_ipv6))?;
         ip::set_nodes_up(&config.nodes)?;
-        let testbed = NetnsTestbed { config, hosts };
-        testbed.wait_until_reachable()?;
-        Ok(testbed)
+        wait_until_reachable(&config.nodes, &hosts)?;
+        Ok(Testbed::local(hosts, config))
     }
 
-    /// Like [`NetnsTestbed::build`], with the simulator's machines in place of namespaces. Fails
+    /// Like [`Testbed::netns`], with the simulator's machines in place of namespaces. Fails
     /// outside the simulator.
-    pub fn supervised(names: &[String], nodes_directory: &Path) -> Result<NetnsTestbed> {
+    pub fn supervised(names: &[String], nodes_directory: &Path) -> Result<Testbed> {
         request(&Request::Join(HARNESS_ADDRESS))
             .context("this process does not run under the supervisor")?;
         let nodes = nodes_of(names, nodes_directory)?;
         let config = NetnsTestbedConfig { identity: identity_of(&[])?, nodes, is_supervised: true };
-        Ok(NetnsTestbed { hosts: local_hosts(&config)?, config })
+        Ok(Testbed::local(local_hosts(&config)?, config))
     }
 
-    /// Returns the serializable description.
-    pub fn config(&self) -> &NetnsTestbedConfig {
-        &self.config
+    fn local(hosts: Vec<LocalHost>, config: NetnsTestbedConfig) -> Testbed {
+        let directories = config.nodes.iter().map(|node| node.directory.clone());
+        let hosts = hosts.into_iter().map(|host| Arc::new(host) as Arc<dyn Host>);
+        Testbed { hosts: hosts.zip(directories).collect(), netns: Some(config), machines: None }
     }
+}
 
-    /// Returns the hosts, in node order.
-    pub fn hosts(&self) -> Vec<Arc<dyn Host>> {
-        self.hosts.iter().map(|host| Arc::new(host.clone()) as Arc<dyn Host>).collect()
-    }
-
-    /// Waits until the harness and every node can reach every other node. Otherwise packets lost
-    /// during startup would count as an effect of the first fault.
-    fn wait_until_reachable(&self) -> Result<()> {
-        let reach_all = |from: &str| -> Result<()> {
-            self.config
-                .nodes
-                .iter()
-                .filter(|node| node.name != from)
-                .try_for_each(|node| reach(from, node))
-        };
-        reach_all("the harness")?;
-        self.hosts.iter().try_for_each(|host| host.in_network(|| reach_all(host.name()))?)
-    }
+/// Waits until the harness and every node can reach every other node. Otherwise packets lost during
+/// startup would count as an effect of the first fault.
+fn wait_until_reachable(nodes: &[TestbedNode], hosts: &[LocalHost]) -> Result<()> {
+    let reach_all = |from: &str| {
+        nodes.iter().filter(|node| node.name != from).try_for_each(|node| reach(from, node))
+    };
+    reach_all("the harness")?;
+    hosts.iter().try_for_each(|host| host.in_network(|| reach_all(host.name()))?)
 }
 
 /// Recreates the hosts of a testbed in another process inside it, such as the nemesis.

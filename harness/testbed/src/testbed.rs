@@ -4,18 +4,15 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use labrys_config::inventory::{Inventory, Machine};
 use labrys_host::Host;
 
 use crate::disks::DATA_DIRECTORIES;
-use crate::namespaces::TestNamespaces;
-use crate::netns::NOT_INSIDE;
 use crate::ssh::all;
-use crate::{LocalHost, NetnsTestbed, NetnsTestbedConfig, SshTestbed};
+use crate::{LocalHost, NetnsTestbedConfig, SshTestbed};
 
 /// The machines of a run.
-#[derive(Default)]
 pub struct Testbed {
     /// The host of each node and the node's directory on it, in node order.
     pub hosts: Vec<(Arc<dyn Host>, PathBuf)>,
@@ -26,33 +23,11 @@ pub struct Testbed {
 }
 
 impl Testbed {
-    /// Creates a network namespace for each name, with the nodes' directories under `directory`.
-    /// Fails outside the run's namespaces.
-    pub fn netns(
-        namespaces: Option<&TestNamespaces>,
-        names: &[String],
-        directory: &Path,
-    ) -> Result<Testbed> {
-        Ok(Testbed::local(&NetnsTestbed::build(namespaces.context(NOT_INSIDE)?, names, directory)?))
-    }
-
-    /// Creates a machine of the simulator for each name, with the nodes' directories under
-    /// `directory`. Fails outside it.
-    pub fn supervised(names: &[String], directory: &Path) -> Result<Testbed> {
-        Ok(Testbed::local(&NetnsTestbed::supervised(names, directory)?))
-    }
-
-    fn local(testbed: &NetnsTestbed) -> Testbed {
-        let directories = testbed.config().nodes.iter().map(|node| node.directory.clone());
-        let hosts = testbed.hosts().into_iter().zip(directories).collect();
-        Testbed { hosts, netns: Some(testbed.config().clone()), ..Testbed::default() }
-    }
-
     /// Puts a node on each of these machines.
     pub fn ssh(machines: SshTestbed) -> Testbed {
         let directories = machines.config.nodes.iter().map(|node| node.directory.clone());
         let hosts = machines.hosts().into_iter().zip(directories).collect();
-        Testbed { hosts, machines: Some(machines), ..Testbed::default() }
+        Testbed { hosts, netns: None, machines: Some(machines) }
     }
 
     /// Attaches to a running cluster, whose nodes Labrys neither starts nor stops.

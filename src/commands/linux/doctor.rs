@@ -50,7 +50,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     if let Some(inventory) = &arguments.hosts {
         return examine_machines(inventory, arguments);
     }
-    match namespaces::enter(None) {
+    match namespaces::enter() {
         Ok(Entered::Inside(namespaces)) => {
             report_here(examine(Ok(&namespaces), &arguments.out, &system))
         }

@@ -13,7 +13,7 @@ use labrys_run::machines::local_files;
 use labrys_run::runner::configure;
 use labrys_sanitize::text;
 use labrys_seed::Seed;
-use labrys_testbed::{Healing, Liveness, SshTestbedConfig, heal_machines};
+use labrys_testbed::{Healing, SshTestbedConfig, heal_machines};
 
 use crate::exit::{Failure, Outcome};
 
@@ -81,7 +81,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
 }
 
 fn heal_here(run: &LocalRun, arguments: &Arguments) -> Outcome {
-    if let Liveness::Alive { init } = run.liveness()? {
+    if let Some(init) = run.holder()? {
         if !arguments.end {
             return Err(Failure::environment(anyhow!(
                 "the run is still running: its first process is {} ({}). Wait for it to finish, \

@@ -79,7 +79,7 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
 }
 
 fn in_namespaces(measure: impl FnOnce(TestNamespaces) -> anyhow::Result<u8>) -> anyhow::Result<u8> {
-    match namespaces::enter(None)? {
+    match namespaces::enter()? {
         Entered::Finished { exit_code, message, .. } => {
             message.iter().for_each(|message| eprintln!("error: {message}"));
             Ok(exit_code)

@@ -100,8 +100,7 @@ impl LedgerFile {
                 Some(file)
             }
         };
-        content
-            .truncate(content.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1));
+        content.truncate(labrys_faults::lines::whole_bytes(&content));
         let entries: Result<_> = content
             .split_inclusive(|byte| *byte == b'\n')
             .map(|line| parse(line, out, subject))

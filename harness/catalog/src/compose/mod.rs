@@ -112,11 +112,7 @@ pub fn translate(
     set_order(&mut roles);
     let protocol = choose_clients(&mut roles, &mut notes);
     let mut description = render(name, &client_of(protocol, &roles, is_service), &roles);
-    if let Err(error) = Description::parse_with(
-        &description,
-        Path::new(crate::embedded::DESCRIPTION),
-        &crate::load::shipped_roles(),
-    ) {
+    if let Err(error) = Description::parse(&description, Path::new(crate::embedded::DESCRIPTION)) {
         notes.push(error.to_string());
     }
     for note in &notes {

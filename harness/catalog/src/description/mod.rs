@@ -368,19 +368,9 @@ impl Exits {
 impl Description {
     /// Parses and validates a `system.toml`. `path` is used in errors.
     pub fn parse(text: &str, path: &Path) -> Result<Description, ConfigError> {
-        Description::parse_with(text, path, &BTreeMap::new())
-    }
-
-    /// Like [`Description::parse`], for a description whose roles may be `shipped` systems: the
-    /// text of each one's description, by name.
-    pub fn parse_with(
-        text: &str,
-        path: &Path,
-        shipped: &BTreeMap<&str, &str>,
-    ) -> Result<Description, ConfigError> {
         let mut description: Description = parse_toml(text, path)?;
         description
-            .complete_roles(shipped)
+            .complete_roles()
             .and_then(|()| description.check())
             .map_err(|problem| ConfigError::System { path: path.to_owned(), problem })?;
         description.defaults.nodes = description.node_count().or(description.defaults.nodes);

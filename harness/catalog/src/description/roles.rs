@@ -14,6 +14,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{ContainerOptions, Description, List, Question, RestartPolicy, Variables, comma};
+use crate::embedded::{DIRECTORIES, ROLE};
 
 /// A kind of node. A missing field inherits its value from the top level of the description.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -70,6 +71,15 @@ fn one() -> usize {
     1
 }
 
+/// Returns the descriptions of the built-in systems that can be a role of another system, by name.
+fn shipped_roles() -> BTreeMap<&'static str, &'static str> {
+    let role = |directory: &include_dir::Dir<'static>| {
+        let file = DIRECTORIES.get_file(directory.path().join(ROLE))?;
+        Some((directory.path().to_str()?, file.contents_utf8()?))
+    };
+    DIRECTORIES.dirs().filter_map(role).collect()
+}
+
 /// Maximum number of nodes in all roles together; the limit of `--nodes` applies too.
 const MAX_NODES: usize = 1_000;
 
@@ -91,9 +101,9 @@ pub struct Member {
 }
 
 impl Description {
-    /// Fills in the roles that are `shipped` systems, and adds the variables with each role's
+    /// Fills in the roles that are shipped systems, and adds the variables with each role's
     /// address.
-    pub(super) fn complete_roles(&mut self, shipped: &BTreeMap<&str, &str>) -> Result<(), String> {
+    pub(super) fn complete_roles(&mut self) -> Result<(), String> {
         let taken = Variables::names_of(self);
         for (name, role) in &mut self.roles {
             for (variable, each) in
@@ -113,6 +123,7 @@ impl Description {
                 }
             }
             let Some(system) = &role.system else { continue };
+            let shipped = shipped_roles();
             let known: Vec<_> = shipped.keys().copied().collect();
             let text = shipped.get(system.as_str()).ok_or_else(|| {
                 format!("`roles.{name}`: {}", labrys_config::unknown_name("system", system, &known))

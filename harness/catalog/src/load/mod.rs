@@ -2,7 +2,6 @@
 
 mod drivers;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use labrys_config::files::read_input;
@@ -13,12 +12,9 @@ use labrys_workloads::register;
 
 use crate::clients::protocol_of;
 use crate::description::{ClientKind, Description, Variables};
-use crate::embedded::{DESCRIPTION, DIRECTORIES, names, split_version};
+use crate::embedded::{DESCRIPTION, DIRECTORIES, ROLE, names, split_version};
 use crate::system::{System, find_program, find_programs};
 use labrys_testbed::Installed;
-
-/// File name of the description of one plain node of a system, as a service would use it.
-const ROLE: &str = "role.toml";
 
 /// The description of [`NO_SYSTEM`]: one idle node, on which a command runs.
 const IDLE_NODE: &str =
@@ -182,15 +178,8 @@ fn find_unversioned(name: &str) -> Result<System, ConfigError> {
         path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let absolute = std::path::absolute(directory)
         .map_err(|source| ConfigError::Unreadable { path: directory.to_owned(), source })?;
-    let description = Description::parse_with(&text, &path, &shipped_roles())?;
+    let description = Description::parse(&text, &path)?;
     Ok(System { text, ..system(name, description, absolute, Vec::new())? })
-}
-
-/// Returns the descriptions of the built-in systems that can be a role of another system, by name.
-pub(crate) fn shipped_roles() -> BTreeMap<&'static str, &'static str> {
-    let role =
-        |name| Some((name, DIRECTORIES.get_file(Path::new(name).join(ROLE))?.contents_utf8()?));
-    DIRECTORIES.dirs().filter_map(|directory| directory.path().to_str()).filter_map(role).collect()
 }
 
 /// Returns the names and contents of a built-in system's files.

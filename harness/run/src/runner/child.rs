@@ -121,7 +121,7 @@ pub(crate) fn in_namespaces<T>(
     if namespaces::test_namespaces()?.is_none() {
         fetch_images(system, &tell)?;
     }
-    match namespaces::enter(None)? {
+    match namespaces::enter()? {
         Entered::Inside(namespaces) => work(namespaces).map(Some),
         Entered::Finished { was_asked_to_end: true, .. }
         | Entered::Finished { exit_code: 0, .. } => Ok(None),

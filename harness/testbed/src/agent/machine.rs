@@ -14,12 +14,9 @@ use serde::Serialize;
 use serde_json::Value;
 use walkdir::WalkDir;
 
-use super::protocol::{AgentSetup, Bytes, HostWork};
+use super::protocol::{AgentSetup, Bytes, HostWork, READ_CHUNK_BYTES};
 use super::{AGENT_MARKER, RemotePeer};
 use crate::{LocalHost, process};
-
-/// Keeps a response, in base64, well below the protocol's maximum line length.
-const MAX_READ_BYTES: u64 = 1 << 20;
 
 pub(super) fn local_host(setup: &AgentSetup) -> anyhow::Result<LocalHost> {
     let address = *setup.addresses.get(&setup.node).context("the node has no address")?;
@@ -62,12 +59,12 @@ pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, Host
             host.signal(process, signal)?;
             Value::Null
         }
-        HostWork::ReadFile { path, offset, limit } => {
+        HostWork::ReadFile { path, offset } => {
             let read = || {
                 let mut file = File::open(&path)?;
                 file.seek(SeekFrom::Start(offset))?;
                 let mut content = Vec::new();
-                file.take(limit.min(MAX_READ_BYTES)).read_to_end(&mut content)?;
+                file.take(READ_CHUNK_BYTES as u64).read_to_end(&mut content)?;
                 Ok(content)
             };
             json(Bytes(read().map_err(host.file_error(&path))?))

@@ -16,6 +16,7 @@ use std::path::PathBuf;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use labrys_config::inventory::RunningProcess;
+pub use labrys_faults::lines::render as line;
 use labrys_faults::types::{FaultReport, Outcome, Request};
 use labrys_host::{DaemonSpec, HostError, ProcessIdentity, Signal};
 use labrys_nemesis::RunTag;
@@ -25,6 +26,10 @@ use super::examine::Needs;
 
 /// Maximum line length: 16 MiB, as in the nemesis protocol.
 pub const MAX_LINE_BYTES: u64 = 16 << 20;
+
+/// Chunk size for reads. In base64, it is well below [`MAX_LINE_BYTES`]. It can be large, because
+/// every byte that arrives resets the idle timeout, even on a slow connection.
+pub const READ_CHUNK_BYTES: usize = 1 << 20;
 
 /// The settings that the harness sends in the handshake. The agent also stores them in its journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,7 +118,7 @@ pub enum HostWork {
     ProcessState(ProcessIdentity),
     Signal { process: ProcessIdentity, signal: Signal },
     // Returns a chunk of a file as [`Bytes`]. A short chunk means end of file.
-    ReadFile { path: PathBuf, offset: u64, limit: u64 },
+    ReadFile { path: PathBuf, offset: u64 },
     // Replaces a file, or appends to it.
     WriteFile { path: PathBuf, append: bool, content: Bytes },
     // The files below a directory, relative to it, with their sizes in bytes.
@@ -224,14 +229,6 @@ impl<'de> Deserialize<'de> for Bytes {
         let text = String::deserialize(deserializer)?;
         STANDARD.decode(text).map(Bytes).map_err(serde::de::Error::custom)
     }
-}
-
-/// Serializes `value` as one line, including the newline. Fails if it contains a path that is not
-/// UTF-8.
-pub fn line(value: &impl Serialize) -> std::io::Result<String> {
-    let mut line = serde_json::to_string(value)?;
-    line.push('\n');
-    Ok(line)
 }
 
 /// Reads the next line, without its newline. Returns `None` at end of input, discarding a partial

@@ -9,11 +9,7 @@ use labrys_host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Si
 use serde::de::DeserializeOwned;
 
 use super::connection::{AgentConnection, CallError};
-use super::protocol::{Bytes, HostWork, Response, Work};
-
-/// Chunk size for reads. It can be large, because every byte that arrives resets the idle timeout,
-/// even on a slow connection.
-const READ_CHUNK_BYTES: usize = 1 << 20;
+use super::protocol::{Bytes, HostWork, READ_CHUNK_BYTES, Response, Work};
 
 /// Chunk size for writes. It is small to avoid the idle timeout: heartbeats queue behind a chunk,
 /// so the agent sends no reply until the whole chunk has arrived.
@@ -38,11 +34,7 @@ pub(crate) trait Caller {
         mut take: impl FnMut(&[u8]) -> Result<(), HostError>,
     ) -> Result<(), HostError> {
         loop {
-            let work = HostWork::ReadFile {
-                path: path.to_owned(),
-                offset,
-                limit: READ_CHUNK_BYTES as u64,
-            };
+            let work = HostWork::ReadFile { path: path.to_owned(), offset };
             let Bytes(chunk) = self.call_host("read a file", work)?;
             take(&chunk)?;
             offset += chunk.len() as u64;

@@ -28,7 +28,6 @@ use crate::process;
 
 /// Init's parameters, inherited through the fork.
 pub(super) struct InitConfig {
-    pub arguments: Vec<std::ffi::OsString>,
     /// The content of [`MARKER_VARIABLE`].
     pub marker: String,
     /// The outside UID and GID, if a user namespace is used.
@@ -150,7 +149,7 @@ fn detach_from_terminal() {
 fn start_harness(config: &InitConfig) -> Result<Pid> {
     let mut command = Command::new("/proc/self/exe");
     command
-        .args(&config.arguments)
+        .args(std::env::args_os().skip(1))
         .envs(labrys_sanitize::secrets::environment())
         .env(MARKER_VARIABLE, &config.marker)
         .env("PATH", process::path_with_system_directories());

@@ -27,7 +27,6 @@ mod init;
 mod inodes;
 mod outside;
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -122,16 +121,15 @@ impl TestNamespaces {
 }
 
 /// Enters the test's namespaces. Outside, this starts init and the harness, and blocks until they
-/// exit. Inside, it returns immediately. The harness gets `arguments`, or by default this process's
-/// arguments.
+/// exit. Inside, it returns immediately. The harness gets this process's arguments.
 ///
 /// Call it at the start of `main`, before any thread is spawned. On failure, nothing is left
 /// behind.
-pub fn enter(arguments: Option<Vec<OsString>>) -> Result<Entered> {
+pub fn enter() -> Result<Entered> {
     if let Some(namespaces) = test_namespaces()? {
         return Ok(Entered::Inside(namespaces));
     }
-    outside::run(arguments)
+    outside::run()
 }
 
 /// Returns the test's namespaces if this process is inside them. This also works in children of the

@@ -4,7 +4,6 @@
 //! It uses `clone(2)` rather than `unshare(2)`, so that the parent stays outside and init is PID 1
 //! from the start.
 
-use std::ffi::OsString;
 use std::io::Read;
 use std::os::unix::net::UnixStream;
 
@@ -39,8 +38,7 @@ pub(super) enum InitReport {
     Signalled(i32),
 }
 
-pub(super) fn run(arguments: Option<Vec<OsString>>) -> Result<Entered> {
-    let arguments = arguments.unwrap_or_else(|| std::env::args_os().skip(1).collect());
+pub(super) fn run() -> Result<Entered> {
     let privileged = super::is_privileged()?;
     let marker = Marker {
         user_namespace: !privileged || labrys_simulator::places::is_in_sandbox(),
@@ -53,7 +51,6 @@ pub(super) fn run(arguments: Option<Vec<OsString>>) -> Result<Entered> {
     let signal_mask =
         init::handled_signals().thread_swap_mask(SigmaskHow::SIG_BLOCK).context("sigprocmask")?;
     let config = InitConfig {
-        arguments,
         marker: serde_json::to_string(&marker).unwrap_or_default(),
         user: (!privileged).then(|| (geteuid().as_raw(), getegid().as_raw())),
         signal_mask,
@@ -208,7 +205,7 @@ mod tests {
     #[test]
     fn a_multithreaded_process_is_rejected() {
         // libtest runs this on a separate thread.
-        let error = run(None).expect_err("two threads").to_string();
+        let error = run().expect_err("two threads").to_string();
         assert!(error.contains("before any thread is started"), "{error}");
     }
 }

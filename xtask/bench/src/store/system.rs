@@ -9,7 +9,7 @@ use labrys_catalog::clients::{ClusterSettings, NodeStatus};
 use labrys_catalog::system::{System as Described, find_program};
 use labrys_host::Host;
 use labrys_run::under_test::Cluster as Nodes;
-use labrys_testbed::NetnsTestbed;
+use labrys_testbed::Testbed;
 use labrys_testbed::namespaces::TestNamespaces;
 
 use super::{ELECTION_TIMEOUT_MS, SEED};
@@ -45,7 +45,7 @@ impl System {
 
 /// The testbed on which the clusters run, one after the other.
 pub(super) struct Machines {
-    testbed: NetnsTestbed,
+    testbed: Testbed,
     /// Holds the nodes' data. It is a new subdirectory, because the user's directory may hold other
     /// files.
     pub directory: PathBuf,
@@ -62,7 +62,7 @@ impl Machines {
         let directory = tempfile::Builder::new().prefix("bench-").tempdir_in(&parent)?.keep();
         let names = labrys_config::inventory::numbered_names(count);
         Ok(Machines {
-            testbed: NetnsTestbed::build(namespaces, &names, &directory.join("hosts"))?,
+            testbed: Testbed::netns(Some(namespaces), &names, &directory.join("hosts"))?,
             directory,
         })
     }
@@ -79,10 +79,10 @@ impl Machines {
             std::fs::remove_dir_all(&data).with_context(|| data.display().to_string())?;
         }
         let mut places = Vec::new();
-        for host in self.testbed.hosts().into_iter().take(count) {
+        for (host, _) in self.testbed.hosts.iter().take(count) {
             let directory = data.join(host.name());
             std::fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
-            places.push((host, directory));
+            places.push((Arc::clone(host), directory));
         }
         Nodes::new(system, places, settings).context("placing the nodes")
     }
@@ -130,7 +130,8 @@ impl Cluster {
         machines: &Machines,
         count: usize,
     ) -> anyhow::Result<Cluster> {
-        let hosts: Vec<Arc<dyn Host>> = machines.testbed.hosts().into_iter().take(count).collect();
+        let hosts =
+            machines.testbed.hosts.iter().take(count).map(|(host, _)| Arc::clone(host)).collect();
         let described = labrys_catalog::load::find(system.name())?;
         let settings = ClusterSettings {
             options: system.options(),

@@ -6,7 +6,6 @@
 //! Callers block until their response arrives.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io::{Read, Write};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -150,12 +149,6 @@ struct CloseOnDrop(Arc<Shared>);
 impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         self.0.close("the connection was closed");
-    }
-}
-
-impl fmt::Debug for AgentConnection {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_tuple("AgentConnection").field(&self.shared.setup.node).finish()
     }
 }
 

@@ -213,7 +213,7 @@ fn a_blocked_writer_stops_neither_heartbeats_nor_the_timeout() {
     let large = fixture.setup.directory.join("large");
     std::fs::write(&large, vec![b'x'; 1 << 20]).expect("written");
     for id in 2..=4 {
-        let work = HostWork::ReadFile { path: large.clone(), offset: 0, limit: 1 << 20 };
+        let work = HostWork::ReadFile { path: large.clone(), offset: 0 };
         send(stream.get_ref(), &ToAgent::Request { id, work: Work::Host(work) });
     }
     let since = Instant::now();
@@ -227,7 +227,7 @@ fn a_blocked_writer_stops_neither_heartbeats_nor_the_timeout() {
     }
     // Block the writer again, this time without heartbeats: the agent must time out and clean up.
     for id in 5..=7 {
-        let work = HostWork::ReadFile { path: large.clone(), offset: 0, limit: 1 << 20 };
+        let work = HostWork::ReadFile { path: large.clone(), offset: 0 };
         send(stream.get_ref(), &ToAgent::Request { id, work: Work::Host(work) });
     }
     serving.join().expect("no panic").expect("the agent exits cleanly");

@@ -57,7 +57,7 @@ fn welcome(stream: &UnixStream) {
 fn a_missing_handshake_times_out() {
     let agent = fake_agent(std::mem::forget);
     let timing = Timing { connect_timeout: Duration::from_millis(400), ..SHORT_TIMEOUT };
-    let error = agent.connect(timing).expect_err("no handshake").to_string();
+    let error = agent.connect(timing).err().expect("no handshake").to_string();
     assert!(error.starts_with("n1: nothing was received for "), "{error}");
 }
 
