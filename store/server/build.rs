@@ -20,7 +20,6 @@ fn main() {
     let service = Service::builder()
         .package("labrys.store")
         .name("Node")
-        .comment("The service of one node; see `labrys_store::api`.")
         .method(
             method("ask", "Ask", "crate::api::TimedRequest", "crate::client::logic::Reply").build(),
         )
@@ -36,7 +35,6 @@ fn main() {
     let gateway = Service::builder()
         .package("labrys.store")
         .name("Gateway")
-        .comment("The service of a gateway; see `labrys_store::gateway`.")
         .method(method("begin", "Begin", "u64", timestamp).build())
         .method(method("read", "Read", "crate::api::ReadRequest", page).build())
         .method(method("commit", "Commit", "crate::api::CommitRequest", timestamp).build());

@@ -3,46 +3,17 @@
 use thiserror::Error;
 
 use crate::membership::Membership;
-use crate::types::{Config, LogIndex, NodeId, Payload, Recovered, Snapshot, Term};
+use crate::types::{Config, Entry, LogIndex, Payload, Recovered, Snapshot, Term};
 
-/// The node's `Config` or its recovered state is invalid.
-#[allow(missing_docs, reason = "the variants document their fields")]
+/// A node cannot start.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum StartError {
-    /// Node ids begin at 1.
-    #[error("node id 0 is not allowed")]
-    ZeroId,
-    /// A cluster configuration is invalid. Index 0 denotes the initial one.
-    #[error("invalid configuration at entry {index}: {detail}")]
-    BadMembership { index: LogIndex, detail: &'static str },
-    /// The snapshot has no configuration, so a node restored from it would not know its cluster.
-    #[error("the snapshot of entry {0} has no cluster configuration")]
-    NoConfiguration(LogIndex),
-    /// The initial configuration is not empty, but does not list this node as a voter.
-    #[error("node {0} is not a voter in the initial configuration")]
-    NotAVoter(NodeId),
-    /// The heartbeat interval or election timeout is out of range.
-    #[error(
-        "the heartbeat interval ({heartbeat_interval_ms} ms) must be above 0 and below the \
-         election timeout ({election_timeout_ms} ms), which is at most a day"
-    )]
-    Timing { heartbeat_interval_ms: u64, election_timeout_ms: u64 },
-    /// The named field of [`Config`] is zero.
-    #[error("`{0}` must be at least 1")]
-    ZeroLimit(&'static str),
-    /// The recovered log has a gap, or starts too late. It must start at index 1, or at most one
-    /// past the snapshot.
-    #[error("the recovered log has entry {found} where entry {expected} belongs")]
-    LogGap { expected: LogIndex, found: LogIndex },
-    /// Terms decrease within the recovered log.
-    #[error("the recovered log falls from term {before} to term {term} at entry {index}")]
-    TermsDecrease { index: LogIndex, term: Term, before: Term },
-    /// The state machine is older than the snapshot, from which it should have been restored.
-    #[error("the state machine has applied entry {applied}, but the snapshot contains {snapshot}")]
-    AppliedBeforeSnapshot { applied: LogIndex, snapshot: LogIndex },
-    /// The state machine is ahead of the log; see [`Recovered::applied`].
-    #[error("the state machine has applied entry {applied}, but the recovered log ends at {last}")]
-    AppliedBeyondLog { applied: LogIndex, last: LogIndex },
+    /// The node's [`Config`] or a cluster configuration is invalid.
+    #[error("{0}")]
+    Invalid(String),
+    /// The recovered log, snapshot and applied index do not fit together; see [`Recovered`].
+    #[error("{0}")]
+    Inconsistent(String),
 }
 
 /// Upper bound on the election timeout, which rules out overflow.
@@ -51,18 +22,19 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// Validates a node's configuration in O(voters).
 pub(crate) fn check_config(config: &Config) -> Result<(), StartError> {
     if config.id.0 == 0 {
-        return Err(StartError::ZeroId);
+        return Err(StartError::Invalid("node id 0 is not allowed".to_owned()));
     }
     check_membership(LogIndex(0), &config.initial)?;
     if !config.initial.is_empty() && !config.initial.is_voter(config.id) {
-        return Err(StartError::NotAVoter(config.id));
+        let why = format!("node {} is not a voter in the initial configuration", config.id);
+        return Err(StartError::Invalid(why));
     }
-    let heartbeat_fits = (1..config.election_timeout_ms).contains(&config.heartbeat_interval_ms);
-    if !heartbeat_fits || config.election_timeout_ms > DAY_MS {
-        return Err(StartError::Timing {
-            heartbeat_interval_ms: config.heartbeat_interval_ms,
-            election_timeout_ms: config.election_timeout_ms,
-        });
+    let Config { heartbeat_interval_ms, election_timeout_ms, .. } = *config;
+    if !(1..election_timeout_ms).contains(&heartbeat_interval_ms) || election_timeout_ms > DAY_MS {
+        return Err(StartError::Invalid(format!(
+            "the heartbeat interval ({heartbeat_interval_ms} ms) must be above 0 and below the \
+             election timeout ({election_timeout_ms} ms), which is at most a day"
+        )));
     }
     let limits = [
         ("max_batch_entries", config.max_batch_entries),
@@ -75,13 +47,16 @@ pub(crate) fn check_config(config: &Config) -> Result<(), StartError> {
         ),
     ];
     match limits.into_iter().find(|(_, limit)| *limit == 0) {
-        Some((name, _)) => Err(StartError::ZeroLimit(name)),
+        Some((name, _)) => Err(StartError::Invalid(format!("`{name}` must be at least 1"))),
         None => Ok(()),
     }
 }
 
+/// Index 0 denotes the initial configuration.
 fn check_membership(index: LogIndex, membership: &Membership) -> Result<(), StartError> {
-    membership.check().map_err(|detail| StartError::BadMembership { index, detail })
+    membership.check().map_err(|detail| {
+        StartError::Invalid(format!("invalid configuration at entry {index}: {detail}"))
+    })
 }
 
 /// Validates the recovered state in O(entries).
@@ -91,7 +66,11 @@ pub(crate) fn check_recovered(recovered: &Recovered) -> Result<(), StartError> {
     if let Some(snapshot) = &recovered.snapshot {
         check_membership(snapshot.index(), &snapshot.point.membership)?;
         if snapshot.point.membership.is_empty() {
-            return Err(StartError::NoConfiguration(snapshot.index()));
+            // A node restored from it would not know its cluster.
+            return Err(StartError::Invalid(format!(
+                "the snapshot of entry {} has no cluster configuration",
+                snapshot.index()
+            )));
         }
         (last, before) = (snapshot.index(), snapshot.term());
     }
@@ -101,17 +80,22 @@ pub(crate) fn check_recovered(recovered: &Recovered) -> Result<(), StartError> {
     {
         (last, before) = (LogIndex(first.index.0 - 1), Term(0));
     }
-    for entry in &recovered.entries {
-        if entry.index != last.next() {
-            return Err(StartError::LogGap { expected: last.next(), found: entry.index });
+    for Entry { index, term, payload } in &recovered.entries {
+        let expected = last.next();
+        if *index != expected {
+            return Err(StartError::Inconsistent(format!(
+                "the recovered log has entry {index} where entry {expected} belongs"
+            )));
         }
-        if entry.term < before {
-            return Err(StartError::TermsDecrease { index: entry.index, term: entry.term, before });
+        if *term < before {
+            return Err(StartError::Inconsistent(format!(
+                "the recovered log falls from term {before} to term {term} at entry {index}"
+            )));
         }
-        if let Payload::Membership(membership) = &entry.payload {
-            check_membership(entry.index, membership)?;
+        if let Payload::Membership(membership) = payload {
+            check_membership(*index, membership)?;
         }
-        (last, before) = (entry.index, entry.term);
+        (last, before) = (*index, *term);
     }
     Ok(())
 }
@@ -124,10 +108,14 @@ pub(crate) fn check_applied(
 ) -> Result<(), StartError> {
     let snapshot = snapshot.map_or(LogIndex(0), Snapshot::index);
     if applied < snapshot {
-        return Err(StartError::AppliedBeforeSnapshot { applied, snapshot });
+        return Err(StartError::Inconsistent(format!(
+            "the state machine has applied entry {applied}, but the snapshot contains {snapshot}"
+        )));
     }
     if applied > last {
-        return Err(StartError::AppliedBeyondLog { applied, last });
+        return Err(StartError::Inconsistent(format!(
+            "the state machine has applied entry {applied}, but the recovered log ends at {last}"
+        )));
     }
     Ok(())
 }

@@ -84,7 +84,7 @@ mod snapshot_transfer;
 mod transfer;
 mod types;
 
-pub use defects::{Defect, Defects, UnknownDefect};
+pub use defects::{Defect, Defects};
 pub use error::StartError;
 pub use membership::{Change, ChangeRefusal, Membership};
 pub use node::Node;

@@ -120,16 +120,6 @@ impl Membership {
         Membership { voters, last_id, ..Membership::default() }
     }
 
-    /// Sets the members' addresses. Addresses of non-members are ignored.
-    #[must_use]
-    pub fn with_addresses(
-        mut self,
-        addresses: impl IntoIterator<Item = (NodeId, String)>,
-    ) -> Membership {
-        self.addresses = addresses.into_iter().filter(|(id, _)| self.contains(*id)).collect();
-        self
-    }
-
     /// Returns whether there are no voters, as on a node that has not joined a cluster yet.
     pub fn is_empty(&self) -> bool {
         self.voters.is_empty()

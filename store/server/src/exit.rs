@@ -82,12 +82,7 @@ impl From<&StartError> for Exit {
             StartError::DataDir(DataDirError::NoLog { .. }) => Exit::Corrupt,
             StartError::DataDir(_) => Exit::DataDir,
             StartError::Storage(error) => Exit::from(error),
-            StartError::Raft(
-                labrys_raft::StartError::LogGap { .. }
-                | labrys_raft::StartError::TermsDecrease { .. }
-                | labrys_raft::StartError::AppliedBeforeSnapshot { .. }
-                | labrys_raft::StartError::AppliedBeyondLog { .. },
-            ) => Exit::Corrupt,
+            StartError::Raft(labrys_raft::StartError::Inconsistent(_)) => Exit::Corrupt,
             StartError::Raft(_) | StartError::Address(_) => Exit::Usage,
             StartError::Backup { .. } => Exit::Corrupt,
             StartError::System { .. } => Exit::System,

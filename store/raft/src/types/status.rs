@@ -20,7 +20,7 @@ pub enum Role {
 
 /// A summary of a node's state.
 #[allow(missing_docs, reason = "the other fields are self-explanatory")]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     pub id: NodeId,
     pub role: Role,

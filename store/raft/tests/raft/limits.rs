@@ -203,7 +203,8 @@ fn a_snapshot_without_a_configuration_is_neither_recovered_nor_taken_from_the_dr
         applied: LogIndex(3),
     };
     let error = Node::new(config(1, 3), recovered, 0).expect_err("no configuration");
-    assert_eq!(error, StartError::NoConfiguration(LogIndex(3)));
+    let expected = "the snapshot of entry 3 has no cluster configuration";
+    assert_eq!(error, StartError::Invalid(expected.to_owned()));
     let mut node = start(config(1, 3), log(4), 4).expect("a valid log");
     let effects = step(&mut node, Input::SnapshotStored { snapshot: empty });
     assert!(matches!(effects[..], [Effect::InvariantBroken { .. }]), "{effects:?}");

@@ -172,7 +172,8 @@ impl Script {
         template.kept_entries = case.try_take_arg("kept")?.unwrap_or(template.kept_entries);
         template.snapshot_chunk_bytes =
             case.try_take_arg("chunk")?.unwrap_or(template.snapshot_chunk_bytes);
-        let defect = case.try_take_arg::<Defect>("defect")?;
+        let defect = case.try_take_arg::<String>("defect")?;
+        let defect = defect.map(|name| name.parse::<Defect>().expect("a known defect"));
         template.defects = defect.map_or(Defects::NONE, |defect| Defects::NONE.with(defect));
         Ok(template)
     }

@@ -15,14 +15,14 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// Declares each error with its variant, name, definiteness, and the reason why it is or is not
-/// definite.
+/// Declares each error with its variant, name and definiteness. Its comment says why it is or is
+/// not definite.
 macro_rules! table {
-    ($($variant:ident $name:literal $definite:literal $why:literal)*) => {
+    ($($(#[$doc:meta])* $variant:ident $name:literal $definite:literal)*) => {
         /// The error of one attempt.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
         pub enum AttemptError {
-            $(#[doc = $why] $variant,)*
+            $($(#[$doc])* $variant,)*
         }
 
         impl AttemptError {
@@ -43,35 +43,54 @@ macro_rules! table {
 }
 
 table! {
-    NotLeader "not-leader" true "a node refuses before it appends anything"
-    Overloaded "overloaded" true "the node refuses before it appends anything"
-    Superseded "superseded" true "another entry is committed at its index"
-    LeadershipLost "leadership-lost" false "its entry may be committed by the next leader"
+    /// A node refuses before it appends anything.
+    NotLeader "not-leader" true
+    /// The node refuses before it appends anything.
+    Overloaded "overloaded" true
+    /// Another entry is committed at its index.
+    Superseded "superseded" true
+    /// Its entry may be committed by the next leader.
+    LeadershipLost "leadership-lost" false
+    /// The node checks the deadline before it appends anything.
     DeadlineExpired "deadline-expired" true
-        "the node checks the deadline before it appends anything"
+    /// The state machine refuses an established write of a session it does not know.
     SessionExpired "session-expired" true
-        "the state machine refuses an established write of a session it does not know"
+    /// The state machine refuses a write older than the session's latest.
     SequencePassed "sequence-passed" true
-        "the state machine refuses a write older than the session's latest"
-    ShuttingDown "shutting-down" true "the node refuses before it appends anything"
-    ShutDownWhileWaiting "shut-down-while-waiting" false "its entry is in the node's log"
-    TooLarge "too-large" true "the node refuses before it appends anything"
-    Malformed "malformed" true "an invalid request is never executed"
-    Transferring "transferring" true "the node refuses before it appends anything"
+    /// The node refuses before it appends anything.
+    ShuttingDown "shutting-down" true
+    /// Its entry is in the node's log.
+    ShutDownWhileWaiting "shut-down-while-waiting" false
+    /// The node refuses before it appends anything.
+    TooLarge "too-large" true
+    /// An invalid request is never executed.
+    Malformed "malformed" true
+    /// The node refuses before it appends anything.
+    Transferring "transferring" true
+    /// The node refuses a membership change before it appends anything; a retry may succeed.
     NotYet "not-yet" true
-        "the node refuses a membership change before it appends anything; a retry may succeed"
-    LeaseOver "lease-over" true "the lease expired, which affects only reads"
-    UnknownRefusal "unknown-refusal" false "a refusal that says nothing about the operation"
-    CannotConnect "cannot-connect" true "nothing is sent without a connection"
-    ConnectionLost "connection-lost" false "the request may have arrived"
-    Timeout "timeout" false "the request may be in flight"
-    Unauthenticated "unauthenticated" true "the node checks the token before it reads the request"
-    Status "status" false "a gRPC error says nothing about the operation"
-    MismatchedReply "foreign-reply" false "the reply does not match the request"
-    NotSent "not-sent" true "the deadline passed before anything was sent"
+    /// The lease expired, which affects only reads.
+    LeaseOver "lease-over" true
+    /// A refusal that says nothing about the operation.
+    UnknownRefusal "unknown-refusal" false
+    /// Nothing is sent without a connection.
+    CannotConnect "cannot-connect" true
+    /// The request may have arrived.
+    ConnectionLost "connection-lost" false
+    /// The request may be in flight.
+    Timeout "timeout" false
+    /// The node checks the token before it reads the request.
+    Unauthenticated "unauthenticated" true
+    /// A gRPC error says nothing about the operation.
+    Status "status" false
+    /// The reply does not match the request.
+    MismatchedReply "foreign-reply" false
+    /// The deadline passed before anything was sent.
+    NotSent "not-sent" true
+    /// The write was executed, but its result is no longer known.
     ReplyForgotten "reply-forgotten" false
-        "the write was executed, but its result is no longer known"
-    NoSpace "no-space" true "the leader refuses before it appends anything"
+    /// The leader refuses before it appends anything.
+    NoSpace "no-space" true
 }
 
 impl fmt::Display for AttemptError {

@@ -4,10 +4,10 @@
 //! Operations are cancel-safe: if one is cancelled, the next operation drops the connection that it
 //! was using, and never reuses its sequence number.
 
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::error::Error;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use thiserror::Error;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
@@ -18,7 +18,7 @@ use super::logic::{Action, Attempt, ClientLogic, ClientOptions, Event, Reply, Re
 use crate::api::TimedRequest;
 use crate::api::limits::{MAX_MESSAGE_BYTES, check};
 use crate::api::node_client::NodeClient;
-use crate::machine::{Found, Operation, Query, Reading, SessionId, Written};
+use crate::machine::{Operation, Query, Reading, SessionId, Written};
 use crate::random;
 use crate::security::{Security, Token, hint};
 
@@ -43,8 +43,8 @@ pub struct AddressError {
 pub struct StoreClient {
     logic: ClientLogic,
     security: Security,
-    remotes: Vec<Remote>,
-    connections: Vec<Option<Connection>>,
+    /// The open connections, by the position of their node.
+    connections: BTreeMap<usize, Connection>,
     started: Instant,
 }
 
@@ -128,11 +128,10 @@ impl StoreClient {
         options: ClientOptions,
     ) -> Result<StoreClient, AddressError> {
         let security = options.security.clone();
-        let remotes = Remote::all(&nodes, &security)?;
-        let connections = nodes.iter().map(|_| None).collect();
+        Remote::all(&nodes, &security)?; // Only to check the addresses.
         let session = SessionId(options.session.unwrap_or_else(random_session));
         let logic = ClientLogic::new(nodes, preferred, session, options);
-        Ok(StoreClient { logic, security, remotes, connections, started: Instant::now() })
+        Ok(StoreClient { logic, security, connections: BTreeMap::new(), started: Instant::now() })
     }
 
     fn now_ms(&self) -> u64 {
@@ -165,7 +164,7 @@ impl StoreClient {
             for action in actions.drain(..) {
                 match action {
                     Action::Send(send) => attempt = Some(send),
-                    Action::Abandon { node } => self.connections[node] = None,
+                    Action::Abandon { node } => drop(self.connections.remove(&node)),
                     Action::Complete(result) => return result,
                 }
             }
@@ -204,29 +203,6 @@ impl StoreClient {
         }
     }
 
-    /// Returns the value of `key`, or `None` if it does not exist. Linearizable unless the read
-    /// mode is `Local`.
-    pub async fn get(
-        &mut self,
-        key: impl Into<Bytes>,
-        timeout: Duration,
-    ) -> Result<Option<Bytes>, ClientError> {
-        match self.read(Query::Get { key: key.into(), revision: None }, timeout).await?.found {
-            Found::Value(record) => Ok(record.map(|record| record.value.clone())),
-            other => unreachable!("the latest revision is always readable: {other:?}"),
-        }
-    }
-
-    /// Sets `key`.
-    pub async fn put(
-        &mut self,
-        key: impl Into<Bytes>,
-        value: impl Into<Bytes>,
-        timeout: Duration,
-    ) -> Result<(), ClientError> {
-        self.write(Operation::put(key, value), timeout).await.map(drop)
-    }
-
     async fn attempt(&mut self, attempt: Attempt) -> Event {
         let request = attempt.request;
         let timeout = Duration::from_millis(attempt.timeout_ms);
@@ -247,16 +223,16 @@ impl StoreClient {
         if let Err(refused) = check(&attempt.body) {
             return refused;
         }
-        // Leader hints may have added nodes. Their addresses were validated in `attempt`.
-        let new_nodes = self.logic.nodes()[self.remotes.len()..].iter();
-        self.remotes.extend(new_nodes.filter_map(|node| Remote::new(node, &self.security).ok()));
-        self.connections.resize(self.remotes.len(), None);
-        let connection = match &mut self.connections[attempt.node] {
-            Some(connection) => connection,
-            empty => match self.remotes[attempt.node].connect().await {
-                Ok(connection) => empty.insert(connection),
-                Err(error) => return Reply::failed(AttemptError::CannotConnect, chain(&error)),
-            },
+        let connection = match self.connections.entry(attempt.node) {
+            Entry::Occupied(open) => open.into_mut(),
+            Entry::Vacant(empty) => {
+                let remote = Remote::new(&self.logic.nodes()[attempt.node], &self.security)
+                    .expect("`connect` or `attempt` has checked the address");
+                match remote.connect().await {
+                    Ok(connection) => empty.insert(connection),
+                    Err(error) => return Reply::failed(AttemptError::CannotConnect, chain(&error)),
+                }
+            }
         };
         let timed_request = TimedRequest { request: attempt.body, timeout_ms: attempt.timeout_ms };
         connection
@@ -328,7 +304,8 @@ mod tests {
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let mut client =
             StoreClient::connect(vec![free.to_string()], 0, ClientOptions::default()).unwrap();
-        let error = client.put("k", "v", Duration::from_millis(50)).await.unwrap_err();
+        let error =
+            client.write(Operation::put("k", "v"), Duration::from_millis(50)).await.unwrap_err();
         assert_eq!((error.error, error.definite), (AttemptError::CannotConnect, true), "{error}");
     }
 }

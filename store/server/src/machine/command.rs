@@ -3,7 +3,6 @@
 //! Size limits are enforced on arrival (`api::limits`), not here: a node must apply whatever the
 //! leader has logged.
 
-use std::fmt;
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -34,12 +33,6 @@ pub struct SessionId(pub u128);
 
 number_key!(u64: Revision, LeaseId);
 number_key!(u128: SessionId);
-
-impl fmt::Display for SessionId {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{:032x}", self.0)
-    }
-}
 
 /// The session and sequence number of a write, used for deduplication. See [`super::sessions`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -263,11 +256,6 @@ impl Stamped {
     pub fn encode(&self) -> Bytes {
         encode(self).into()
     }
-
-    /// Decodes a command from the log.
-    pub fn decode(bytes: &[u8]) -> postcard::Result<Stamped> {
-        postcard::from_bytes(bytes)
-    }
 }
 
 impl Step {
@@ -338,10 +326,5 @@ impl Operation {
             then: vec![Step::Put { key, value: value.into(), lease: None }],
             otherwise: Vec::new(),
         })
-    }
-
-    /// Removes a key.
-    pub fn delete(key: impl Into<Bytes>) -> Operation {
-        Operation::Step(Step::Delete { key: key.into() })
     }
 }

@@ -83,7 +83,6 @@ pub enum Done {
 /// The result of a step.
 #[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
 pub enum StepResult {
     /// The record of a key, if it exists.
     Value(Option<Arc<Record>>),
@@ -105,7 +104,6 @@ pub enum StepResult {
 
 /// The reason why a step failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
 pub enum StepProblem {
     /// The value is not a decimal `i64`.
     NotANumber,
@@ -127,7 +125,6 @@ pub enum StepProblem {
 /// The reason why a revision cannot be read.
 #[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
 pub enum RevisionProblem {
     /// It is compacted; `first` is the oldest readable revision.
     Compacted { first: Revision },

@@ -67,7 +67,7 @@ impl State {
         index: LogIndex,
         config: &LocalConfig,
     ) -> Option<Outcome> {
-        let Ok(Stamped { time_ms, body }) = Stamped::decode(bytes) else {
+        let Ok(Stamped { time_ms, body }) = postcard::from_bytes(bytes) else {
             return Some(Outcome::Malformed);
         };
         self.time_ms = self.time_ms.max(time_ms);

@@ -17,11 +17,11 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::{Stream, stream};
 use nix::sys::resource::{Resource, getrlimit};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
-use tokio_stream::{Stream, StreamExt};
 use tonic::transport::server::Connected;
 use tonic::{Extensions, Request, Status};
 use tracing::debug;
@@ -172,8 +172,10 @@ impl Listener {
 
     /// Returns the endless stream of accepted connections, in the form that tonic serves.
     pub fn incoming(self) -> impl Stream<Item = io::Result<Connection>> {
-        let listeners = tokio_stream::iter(std::iter::repeat(Arc::new(self)));
-        listeners.then(|listener| async move { Ok(listener.next().await.0) })
+        stream::unfold(
+            self,
+            |listener| async move { Some((Ok(listener.next().await.0), listener)) },
+        )
     }
 }
 

@@ -80,7 +80,6 @@ pub struct Identity {
     /// The initial members and their addresses at the time; empty if this node joined later.
     pub members: BTreeMap<u64, String>,
     /// Set once the log exists, and before the node votes.
-    #[serde(default)]
     pub has_log: bool,
 }
 

@@ -34,13 +34,13 @@ use crate::lock;
 /// Maximum length of a pause: ten minutes, which is longer than any test needs.
 const MAX_PAUSE_MS: u64 = 600_000;
 
-/// Declares each failpoint with its variant, name and description.
+/// Declares each failpoint with its variant and name.
 macro_rules! points {
-    ($($variant:ident $name:literal $what:literal)*) => {
+    ($($(#[$doc:meta])* $variant:ident $name:literal)*) => {
         /// A failpoint.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         pub enum Point {
-            $(#[doc = $what] $variant,)*
+            $($(#[$doc])* $variant,)*
         }
 
         impl Point {
@@ -56,32 +56,32 @@ macro_rules! points {
 }
 
 points! {
+    /// The node loop has woken up but not yet read its queue. An error stops the node.
     BeforeIntake "before-intake"
-        "The node loop has woken up but not yet read its queue. An error stops the node."
+    /// The node loop has read its queue and the clock, but handled nothing yet. An error stops the
+    /// node.
     BeforeStep "before-step"
-        "The node loop has read its queue and the clock, but handled nothing yet. An error stops \
-         the node."
+    /// A vote reply is about to be sent, with the vote already durable. An error drops the reply.
     BeforeVoteReply "before-vote-reply"
-        "A vote reply is about to be sent, with the vote already durable. An error drops the reply."
+    /// An append reply is about to be sent, with its entries already durable. An error drops the
+    /// reply.
     BeforeAppendReply "before-append-reply"
-        "An append reply is about to be sent, with its entries already durable. An error drops \
-         the reply."
+    /// A read has been evaluated; a lease read has yet to recheck the clock. An error refuses the
+    /// read.
     BeforeReadAnswer "before-read-answer"
-        "A read has been evaluated; a lease read has yet to recheck the clock. An error refuses \
-         the read."
+    /// A write has been applied but not acknowledged. An error leaves the client with an unknown
+    /// outcome.
     BeforeWriteAnswer "before-write-answer"
-        "A write has been applied but not acknowledged. An error leaves the client with an \
-         unknown outcome."
+    /// The disk thread has written to the log but not synced it. An error acts as a failed sync and
+    /// stops the node.
     BeforeWalSync "before-wal-sync"
-        "The disk thread has written to the log but not synced it. An error acts as a failed sync \
-         and stops the node."
+    /// The disk thread has synced the log but not reported it. An error stops the node.
     AfterWalSync "after-wal-sync"
-        "The disk thread has synced the log but not reported it. An error stops the node."
+    /// The disk thread is about to delete a compacted segment. An error stops the node.
     BeforeLogRemove "before-log-remove"
-        "The disk thread is about to delete a compacted segment. An error stops the node."
+    /// The snapshot thread has synced a checkpoint, and its manifest under a temporary name. An
+    /// error stops the node.
     BeforeSnapshotRename "before-snapshot-rename"
-        "The snapshot thread has synced a checkpoint, and its manifest under a temporary name. An \
-         error stops the node."
 }
 
 impl FromStr for Point {

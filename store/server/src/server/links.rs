@@ -28,7 +28,6 @@ const QUEUE_MESSAGES: usize = 1024;
 const BATCH_MESSAGES: usize = 256;
 /// Size limit of a batch with more than one message.
 const BATCH_BYTES: usize = 1024 * 1024;
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 const PING_INTERVAL: Duration = Duration::from_millis(300);
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// Initial reconnection backoff. It doubles after each failure, up to `MAX_BACKOFF`. Jitter
@@ -81,7 +80,6 @@ pub(crate) fn start(peer: NodeId, remote: Remote, own: Introduction) -> Link {
     let (queue, waiting) = mpsc::channel(QUEUE_MESSAGES);
     let remote = remote.map(|endpoint| {
         endpoint
-            .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .initial_stream_window_size(WINDOW_BYTES)

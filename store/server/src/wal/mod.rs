@@ -95,8 +95,8 @@ pub struct Opened {
     pub wal: Wal,
     /// The recovered entries and hard state.
     pub recovered: Recovered,
-    /// The repairs made; to be logged as warnings.
-    pub repairs: Vec<Repair>,
+    /// The repair made, if any; to be logged as a warning.
+    pub repair: Option<Repair>,
 }
 
 /// Defect: replaces the hard state in `batches` with `earlier`, and returns the replaced one.
@@ -151,7 +151,7 @@ impl Wal {
             entries: found.entries,
             ..Recovered::default()
         };
-        Ok(Opened { wal, recovered, repairs: found.repairs })
+        Ok(Opened { wal, recovered, repair: found.repair })
     }
 
     /// Writes `batches` in their order as one frame and returns when it is durable.

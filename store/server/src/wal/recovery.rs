@@ -12,7 +12,6 @@
 //! found zeros in the middle of the log after a power loss.
 
 use std::collections::VecDeque;
-use std::fmt;
 
 use labrys_raft::{Defect, Defects, Entry, HardState, LogIndex, NodeId, PersistBatch};
 
@@ -30,20 +29,8 @@ use crate::disk::{Disk, StorageError, cannot, cannot_sync};
 pub struct Repair {
     pub file: String,
     pub offset: u64,
-    /// Number of bytes truncated.
-    pub dropped_bytes: u64,
-    pub detail: String,
-}
-
-impl fmt::Display for Repair {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Repair { file, offset, dropped_bytes, detail } = self;
-        write!(
-            formatter,
-            "cut {dropped_bytes} bytes off {file} at byte {offset}: {detail}, and nothing intact \
-             follows (a torn write, unless the disk corrupted the last record)"
-        )
-    }
+    /// What was cut off and why, for the operator.
+    pub message: String,
 }
 
 /// The recovered log. If `segments` is empty, the caller must create the first one.
@@ -53,7 +40,7 @@ pub(super) struct RecoveredLog {
     /// Consecutive entries. They start above index 1 if the log was compacted or reset by a
     /// snapshot.
     pub entries: Vec<Entry>,
-    pub repairs: Vec<Repair>,
+    pub repair: Option<Repair>,
     pub segments: VecDeque<Segment>,
     pub next_frame: u64,
     pub next_index: LogIndex,
@@ -80,7 +67,7 @@ pub(super) fn recover(
     let mut reader = Reader { node, defects, log, has_begun: false, newest };
     let last = segments.last().map(|segment| segment.number);
     for segment in segments {
-        if !reader.log.repairs.is_empty() {
+        if reader.log.repair.is_some() {
             // Reached only with a defect that truncated an earlier segment.
             disk.remove(&segment.name).map_err(cannot("remove", &segment.name))?;
             continue;
@@ -196,13 +183,12 @@ impl Reader {
             disk.truncate(&name, offset as u64).map_err(cannot("cut", &name))?;
             self.log.segments.push_back(Segment { bytes: offset as u64, ..segment });
         }
-        let dropped_bytes = (length - offset) as u64;
-        self.log.repairs.push(Repair {
-            file: name,
-            offset: offset as u64,
-            dropped_bytes,
-            detail: detail.to_owned(),
-        });
+        let message = format!(
+            "cut {} bytes off {name} at byte {offset}: {detail}, and nothing intact follows (a \
+             torn write, unless the disk corrupted the last record)",
+            length - offset
+        );
+        self.log.repair = Some(Repair { file: name, offset: offset as u64, message });
         Ok(())
     }
 

@@ -85,8 +85,7 @@ fn torn_tail_is_truncated_with_a_warning_and_writes_continue() {
     wal.write(&[batch(1, vec![entry(1, 1, 8)])]).unwrap();
     disk.append(&first_segment(), b"LbrW\x40\0\0\0 half a record").unwrap();
     let mut opened = open(&disk);
-    assert_eq!(opened.repairs.len(), 1);
-    assert_eq!(opened.repairs[0].dropped_bytes, 22);
+    assert!(opened.repair.as_ref().unwrap().message.starts_with("cut 22 bytes off"));
     opened.wal.write(&[batch(2, vec![entry(2, 1, 8)])]).unwrap();
     assert_eq!(open(&disk).recovered.entries.len(), 2);
 }
@@ -99,7 +98,7 @@ fn empty_last_segment_is_recreated() {
     let second = segment_name(2, LogIndex(2));
     disk.create(&second).unwrap();
     let mut opened = open(&disk);
-    assert_eq!(opened.repairs[0].file, second);
+    assert_eq!(opened.repair.as_ref().unwrap().file, second);
     for index in 2..=20 {
         opened.wal.write(&[batch(index, vec![entry(index, 1, 40)])]).unwrap();
     }

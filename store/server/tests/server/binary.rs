@@ -15,7 +15,7 @@ use labrys_store::machine::{Condition, Done, Operation, Step, Transaction};
 use nix::sys::signal::Signal;
 
 use crate::common::process::{Node, free_address, refused, run, single_node_arguments};
-use crate::common::{TIMEOUT, block_on, client, leader_of};
+use crate::common::{GetAndPut, TIMEOUT, block_on, client, leader_of};
 
 /// Writes until the node stops replying, and returns the number of acknowledged writes.
 fn write_until_exit(address: &str) -> usize {

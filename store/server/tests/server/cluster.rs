@@ -5,10 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use labrys_raft::{Defect, Defects};
 use labrys_store::client::{ClientOptions, StoreClient};
-use labrys_store::machine::{Done, Found, Operation, Query, StepResult};
+use labrys_store::machine::{Done, Found, Operation, Query, Step, StepResult};
 use labrys_store::server::ServerOptions;
 
-use crate::common::{Cluster, TIMEOUT, block_on, status};
+use crate::common::{Cluster, GetAndPut, TIMEOUT, block_on, status};
 
 fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
@@ -103,7 +103,11 @@ fn retry_is_executed_once() {
             let mut client = StoreClient::connect(cluster.addresses(), preferred, options).unwrap();
             let swap = Operation::compare_and_set("x", None, "1");
             outcomes.push(client.write(swap, TIMEOUT).await.unwrap());
-            cluster.client(0).write(Operation::delete("x"), TIMEOUT).await.unwrap();
+            cluster
+                .client(0)
+                .write(Operation::Step(Step::Delete { key: "x".into() }), TIMEOUT)
+                .await
+                .unwrap();
         }
         assert_eq!(
             outcomes[0], outcomes[1],

@@ -14,7 +14,7 @@ use labrys_store::machine::{
     Done, LeaseId, Operation, Query, RangeQuery, Revision, Step, Transaction,
 };
 
-use crate::common::{Cluster, TIMEOUT, block_on};
+use crate::common::{Cluster, GetAndPut, TIMEOUT, block_on};
 
 fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())

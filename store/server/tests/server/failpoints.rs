@@ -9,7 +9,7 @@ use labrys_store::client::{ClientOptions, StatusClient, StoreClient};
 use labrys_store::server::failpoints::{Action, FailpointCommand, Point, PointStatus};
 
 use crate::common::process::{Node, binary, free_address, single_node_arguments};
-use crate::common::{Cluster, TIMEOUT, block_on, client};
+use crate::common::{Cluster, GetAndPut, TIMEOUT, block_on, client};
 
 /// A pause that is longer than any test. Tests end it by clearing the failpoint.
 const PAUSE: Action = Action::Pause(Duration::from_secs(300));

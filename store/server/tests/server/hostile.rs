@@ -9,7 +9,7 @@ use labrys_store::api::node_client::NodeClient;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use crate::common::process::{Node, free_address, run};
-use crate::common::{TIMEOUT, block_on, client, leader_of};
+use crate::common::{GetAndPut, TIMEOUT, block_on, client, leader_of};
 
 /// Opens 1,030 connections that stay idle. Every other one sends the HTTP/2 preface first.
 fn flood(address: &str) -> Vec<TcpStream> {

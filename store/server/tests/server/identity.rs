@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::common::process::{Node, free_address, run};
-use crate::common::{TIMEOUT, block_on, client};
+use crate::common::{GetAndPut, TIMEOUT, block_on, client};
 
 fn arguments(id: u64, peers: &[(u64, &str)], data_dir: &Path, more: &[&str]) -> Vec<String> {
     let peers: Vec<String> = peers.iter().map(|(id, address)| format!("{id}={address}")).collect();

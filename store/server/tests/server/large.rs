@@ -15,7 +15,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::common::process::{Node, free_address, single_node_arguments};
-use crate::common::{TIMEOUT, block_on, client, status};
+use crate::common::{GetAndPut, TIMEOUT, block_on, client, status};
 
 const KEYS: u64 = 256 * 1024;
 const BATCH_KEYS: u64 = 128;

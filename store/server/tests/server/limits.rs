@@ -15,7 +15,7 @@ use labrys_store::server::ClientRequest;
 use tonic::transport::Channel;
 
 use crate::common::process::free_address;
-use crate::common::{Cluster, TIMEOUT, block_on};
+use crate::common::{Cluster, GetAndPut, TIMEOUT, block_on};
 
 /// Sends one put in a new session, without retries.
 async fn put(

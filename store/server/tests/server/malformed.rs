@@ -7,7 +7,7 @@ use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 use crate::common::process::{Node, free_address, single_node_arguments};
-use crate::common::{TIMEOUT, client};
+use crate::common::{GetAndPut, TIMEOUT, client};
 use bytes::Bytes;
 use labrys_store::api::{Postcard, TimedRequest};
 use labrys_store::machine::{Command, Operation, SessionId, Step, Transaction, WriteId};

@@ -6,7 +6,7 @@ use labrys_store::client::{ClientOptions, StoreClient};
 use serde_json::{Value, json};
 
 use crate::common::process::binary;
-use crate::common::{Cluster, TIMEOUT, block_on};
+use crate::common::{Cluster, GetAndPut, TIMEOUT, block_on};
 
 const DONE: i32 = 0;
 const DID_NOT_HAPPEN: i32 = 11;

@@ -109,9 +109,7 @@ pub fn defects(config: &TestConfig) -> Result<Defects, ConfigError> {
 }
 
 fn all_defects(config: &TestConfig) -> Result<Defects, ConfigError> {
-    let parse = |name: &String| {
-        name.parse::<Defect>().map_err(|error| invalid("--defect", error.to_string()))
-    };
+    let parse = |name: &String| name.parse::<Defect>().map_err(|error| invalid("--defect", error));
     config.defect.iter().map(parse).collect()
 }
 

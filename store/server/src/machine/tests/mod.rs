@@ -170,8 +170,14 @@ fn put_compare_and_set_and_delete() {
     assert_eq!(driver.value("x"), Some(bytes("1")));
     assert_eq!(driver.run(1, 4, true, cas("y", None, "new")), done_at(4, 4, swapped()));
     let deleted = |existed| step(StepResult::Deleted { existed });
-    assert_eq!(driver.run(1, 5, true, Operation::delete("x")), done_at(5, 5, deleted(true)));
-    assert_eq!(driver.run(1, 6, true, Operation::delete("x")), done_at(6, 5, deleted(false)));
+    assert_eq!(
+        driver.run(1, 5, true, Operation::Step(Step::Delete { key: "x".into() })),
+        done_at(5, 5, deleted(true))
+    );
+    assert_eq!(
+        driver.run(1, 6, true, Operation::Step(Step::Delete { key: "x".into() })),
+        done_at(6, 5, deleted(false))
+    );
     assert_eq!((driver.value("x"), driver.value("y")), (None, Some(bytes("new"))));
 }
 

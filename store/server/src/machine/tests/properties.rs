@@ -139,9 +139,12 @@ impl Driver {
                 None
             }
             Event::Retry if self.sequence == 0 => None,
-            Event::Retry => {
-                Some(self.run(0, self.sequence, false, Operation::delete("a retry's content")))
-            }
+            Event::Retry => Some(self.run(
+                0,
+                self.sequence,
+                false,
+                Operation::Step(Step::Delete { key: "a retry's content".into() }),
+            )),
             Event::Pass(duration_ms) => {
                 self.advance(duration_ms);
                 None

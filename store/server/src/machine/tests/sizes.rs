@@ -118,7 +118,7 @@ fn the_oldest_large_replies_are_forgotten_and_their_writes_are_not_repeated() {
         Operation::Transaction(Transaction { conditions: Vec::new(), then, otherwise: Vec::new() })
     };
     let mut first = [1, 2, 3].map(|session| driver.run(session, 1, false, take()));
-    driver.done(Operation::delete("x"));
+    driver.done(Operation::Step(Step::Delete { key: "x".into() }));
     first[0] = Outcome::Forgotten;
     assert_eq!([1, 2, 3].map(|session| driver.run(session, 1, false, take())), first);
     assert_eq!(driver.run(9, 1, false, put("x", "")), small);

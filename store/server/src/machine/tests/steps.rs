@@ -42,7 +42,7 @@ fn every_revision_can_be_read_until_it_is_compacted() {
     driver.done(put("a", "1")); // Revision 2.
     driver.done(put("b", "1"));
     driver.done(put("a", "2"));
-    driver.done(Operation::delete("b"));
+    driver.done(Operation::Step(Step::Delete { key: "b".into() }));
     driver.done(put("b", "3")); // Revision 6.
     let history = |driver: &Driver| (1..=6).map(|at| driver.at(at, "b")).collect::<Vec<_>>();
     let some = |text| Ok(Some(bytes(text)));

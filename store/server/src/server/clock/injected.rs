@@ -57,7 +57,6 @@ pub struct Reading {
     /// The node's clock just after the command; differs from `before_ns` only by a jump.
     pub after_ns: u64,
     /// Whether the command was found at startup, in which case its jumps were skipped.
-    #[serde(default)]
     pub is_first: bool,
 }
 

@@ -99,8 +99,9 @@ impl ServerOptions {
         let address = |(id, recorded): (&u64, &String)| {
             (NodeId(*id), self.peers.get(id).unwrap_or(recorded).clone())
         };
-        let voters = members.keys().copied().map(NodeId);
-        self.raft.initial =
-            Membership::of_voters(voters).with_addresses(members.iter().map(address));
+        self.raft.initial = Membership {
+            addresses: members.iter().map(address).collect(),
+            ..Membership::of_voters(members.keys().copied().map(NodeId))
+        };
     }
 }

@@ -7,7 +7,7 @@ use crate::disk::{Disk, StorageError};
 use crate::machine::Machine;
 use crate::server::replica::{Applier, Replica};
 use crate::snapshots::SnapshotStore;
-use crate::wal::{Wal, WalOptions};
+use crate::wal::{Repair, Wal, WalOptions};
 
 /// The result of [`restore`].
 pub struct Restored {
@@ -38,8 +38,8 @@ pub fn restore(
         must_exist: has_log,
     };
     let opened = Wal::open(log_disk, config.id, wal_options)?;
-    for repair in &opened.repairs {
-        warn!(event = "log_repaired", file = repair.file, offset = repair.offset, "{repair}");
+    if let Some(Repair { file, offset, message }) = opened.repair {
+        warn!(event = "log_repaired", file, offset, "{message}");
     }
     let store = SnapshotStore::open(snapshot_disk, options.machine, config.defects)?;
     let mut recovered = opened.recovered;

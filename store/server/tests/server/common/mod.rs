@@ -6,8 +6,10 @@ use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use labrys_raft::{Defects, Role};
-use labrys_store::client::{ClientOptions, NodeStatus, StatusClient, StoreClient};
+use labrys_store::client::{ClientError, ClientOptions, NodeStatus, StatusClient, StoreClient};
+use labrys_store::machine::{Found, Operation, Query};
 use labrys_store::server::{Server, ServerOptions};
 use tempfile::TempDir;
 
@@ -23,6 +25,46 @@ pub fn block_on<T>(future: impl Future<Output = T>) -> T {
 /// Returns a client of one node.
 pub fn client(address: &str) -> StoreClient {
     StoreClient::connect(vec![address.to_owned()], 0, ClientOptions::default()).unwrap()
+}
+
+/// Shorthands for requests about one key.
+pub trait GetAndPut {
+    /// Returns the value of `key`, or `None` if it does not exist.
+    async fn get(
+        &mut self,
+        key: impl Into<Bytes>,
+        timeout: Duration,
+    ) -> Result<Option<Bytes>, ClientError>;
+
+    /// Sets `key`.
+    async fn put(
+        &mut self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+        timeout: Duration,
+    ) -> Result<(), ClientError>;
+}
+
+impl GetAndPut for StoreClient {
+    async fn get(
+        &mut self,
+        key: impl Into<Bytes>,
+        timeout: Duration,
+    ) -> Result<Option<Bytes>, ClientError> {
+        match self.read(Query::Get { key: key.into(), revision: None }, timeout).await?.found {
+            Found::Value(record) => Ok(record.map(|record| record.value.clone())),
+            other => unreachable!("the latest revision is always readable: {other:?}"),
+        }
+    }
+
+    async fn put(
+        &mut self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+        timeout: Duration,
+    ) -> Result<(), ClientError> {
+        self.write(Operation::put(key, value), timeout).await.map(drop)
+    }
 }
 
 pub async fn status(address: &str, digest_at_index: Option<u64>) -> Option<NodeStatus> {

@@ -7,7 +7,7 @@ use labrys_prerequisites::requires;
 
 use super::Running;
 use crate::common::process::{Node, free_address, refused, run};
-use crate::common::{Cluster, TIMEOUT, block_on, client};
+use crate::common::{Cluster, GetAndPut, TIMEOUT, block_on, client};
 
 fn command(address: &str, script: &str) -> Command {
     let mut command = Command::new("timeout");

@@ -71,7 +71,7 @@ fn a_full_store_refuses_new_data_until_some_is_deleted() {
         cluster.call(leader, put(2, "2")),
         Reply::Failed { error: AttemptError::NoSpace, .. }
     ));
-    cluster.call(leader, write(3, Operation::delete("x")));
+    cluster.call(leader, write(3, Operation::Step(Step::Delete { key: "x".into() })));
     assert!(has_result(&cluster.call(leader, put(4, "4")), &StepResult::Put));
 }
 
