@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use labrys_faults::types::{Effect, Fault, Nodes};
+use labrys_faults::types::{Effect, Fault, Nodes, Request};
 use labrys_host::{Failpoint, NodeCommandName, ProcessState};
 use labrys_store::client::{NodeStatus, StatusClient};
 
@@ -100,7 +100,7 @@ fn commands(fixture: &Fixture) -> Result {
     let commands = daemon.commands.get_or_insert_default();
     let compact = commands.by_name.get_mut("compact").ok_or("no such command")?;
     compact.run.0.iter_mut().filter(|word| *word == "100").for_each(|word| *word = "0".to_owned());
-    client.set_daemons([("n2".to_owned(), daemon)].into())?;
+    client.call(&Request::SetDaemons { daemons: [("n2".to_owned(), daemon)].into() })?;
     let report = client.apply(3, command_on_n2(NodeCommandName::Compact))?;
     same("the fault took effect", report.evidence.took_effect, true)?;
     // An empty store is at revision 1, as in etcd, so the second write has revision 3.
@@ -123,7 +123,7 @@ fn commands(fixture: &Fixture) -> Result {
         .iter()
         .any(|seen| matches!(seen.effect, Effect::CommandFailed { .. }));
     same("a command to a dead node fails", (refused, report.evidence.took_effect), (true, false))?;
-    client.undo_all()?;
+    client.call(&Request::UndoAll)?;
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! Clock faults on real nodes of the reference store. A node's clock is read through its reported
 //! uptime, which uses the same clock as its leases.
 
-use labrys_faults::types::{ClockChange, Effect, Fault, FaultReport, Nodes};
+use labrys_faults::types::{ClockChange, Effect, Fault, FaultReport, Nodes, Request};
 use labrys_host::ClockMechanism;
 
 use super::nemesis::{Fixture, FixtureTest, effects};
@@ -130,7 +130,7 @@ fn wrong_clock_after_restart(fixture: &Fixture) -> Result {
     same("the restarted process does not inherit the jump", reading < JUMP_MS, true)?;
     eventually("another node's clock advances", || fixture.other_clock_advances())?;
     same("the restarted node's frozen clock", fixture.reading_ms()?, reading)?;
-    client.undo_all()?;
+    client.call(&Request::UndoAll)?;
     fixture.assert_clean()
 }
 

@@ -130,7 +130,8 @@ pub struct OpenError {
     pub detail: String,
 }
 
-/// One process's connection to the system. Operations come one at a time.
+/// One process's connection to the system. Operations come one at a time. Dropping a client closes
+/// it.
 #[async_trait]
 pub trait Client: Send {
     /// Executes `op`. Must return within `timeout`, with `Info` or `Fail` if there is no reply by
@@ -143,9 +144,6 @@ pub trait Client: Send {
     fn last_node(&self) -> Option<&str> {
         None
     }
-
-    /// Closes the connection gracefully. Dropping a client must be safe too.
-    async fn close(self: Box<Self>) {}
 }
 
 /// Opens clients.

@@ -155,7 +155,7 @@ fn ext4() -> ProbeResult {
 
 /// Mounts a disk as the runner does, writes a file to it, and unmounts it.
 fn disk(kind: DiskKind) -> Result<(), String> {
-    let directory = Path::new(SCRATCH).join(kind.to_string());
+    let directory = Path::new(SCRATCH).join(format!("{kind:?}").to_lowercase());
     let host: Arc<dyn Host> = Arc::new(local_host(&directory)?);
     let node = (host, directory.clone());
     let disk =

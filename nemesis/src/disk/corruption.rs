@@ -110,10 +110,8 @@ pub(super) fn corrupt(
     Ok(pieces)
 }
 
-/// Restores the ranges that have not been overwritten since, and returns the number of bytes
-/// restored.
-pub(super) fn restore(volume: &mut Volume, pieces: &[CorruptedRange]) -> io::Result<u64> {
-    let mut restored = 0;
+/// Restores the ranges that have not been overwritten since.
+pub(super) fn restore(volume: &mut Volume, pieces: &[CorruptedRange]) -> io::Result<()> {
     for piece in pieces {
         if volume.unsynced(piece.ino).is_none() {
             // The file has been deleted.
@@ -128,10 +126,9 @@ pub(super) fn restore(volume: &mut Volume, pieces: &[CorruptedRange]) -> io::Res
         };
         if is_still_corrupted {
             file.write_all_at(&piece.original, piece.offset)?;
-            restored += piece.original.len() as u64;
         }
     }
-    Ok(restored)
+    Ok(())
 }
 
 fn flip_bit(

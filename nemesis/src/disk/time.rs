@@ -1,28 +1,23 @@
 //! [`Time`]: what the disk's delays and write-back follow.
 
 use std::io;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use labrys_simulator::device::Clock;
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) enum Time {
     /// The time of this machine, since the disk was started.
     Real(Instant),
     /// The time of the deterministic supervisor, whose [device](labrys_simulator::device) the disk
     /// is. The disk then never waits, and has no threads that act by themselves.
-    Virtual(Arc<Clock>),
+    Virtual(Clock),
 }
 
 impl Time {
     #[allow(clippy::disallowed_methods, reason = "a real disk follows this machine's clock")]
     pub fn start(is_supervised: bool) -> io::Result<Time> {
-        Ok(if is_supervised {
-            Time::Virtual(Arc::new(Clock::open()?))
-        } else {
-            Time::Real(Instant::now())
-        })
+        Ok(if is_supervised { Time::Virtual(Clock::open()?) } else { Time::Real(Instant::now()) })
     }
 
     pub fn now(&self) -> Duration {

@@ -4,12 +4,10 @@
 //! If the client owns its writer, dropping the client closes the connection. The nemesis then
 //! undoes all faults.
 
-use std::collections::BTreeMap;
 use std::io::{BufRead, Write};
 
 use labrys_faults::lines;
 use labrys_faults::types::{Failure, Fault, FaultReport, Nodes, Outcome, Request};
-use labrys_host::DaemonSpec;
 use thiserror::Error;
 
 /// A request to the nemesis failed.
@@ -56,19 +54,6 @@ impl<R: BufRead, W: Write> NemesisClient<R, W> {
     /// Undoes a fault.
     pub fn undo(&mut self, fault_id: u64) -> Result<FaultReport, ClientError> {
         self.request_one(&Request::Undo { fault_id })
-    }
-
-    /// Undoes all active faults.
-    pub fn undo_all(&mut self) -> Result<Vec<FaultReport>, ClientError> {
-        self.call(&Request::UndoAll)
-    }
-
-    /// Tells the nemesis how each node's daemon is started and controlled.
-    pub fn set_daemons(
-        &mut self,
-        daemons: BTreeMap<String, DaemonSpec>,
-    ) -> Result<(), ClientError> {
-        self.call(&Request::SetDaemons { daemons }).map(drop)
     }
 
     fn request_one(&mut self, request: &Request) -> Result<FaultReport, ClientError> {

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use labrys_faults::types::{ClockChange, Effect, Fault, FaultReport, Nodes};
+use labrys_faults::types::{ClockChange, Effect, Fault, FaultReport, Nodes, Request};
 use labrys_host::{ClockMechanism, DaemonSpec, Libfaketime, find_libfaketime};
 use labrys_nemesis::Timeouts;
 use labrys_prerequisites::requires;
@@ -179,7 +179,7 @@ fn the_stronger_clock_fault_wins_until_it_is_undone() {
         wait_for("the clock to advance", || {
             (bench.printed().reading_us > jumped.reading_us).then_some(())
         });
-        nemesis.undo_all().unwrap();
+        nemesis.call(&Request::UndoAll).unwrap();
     });
     let setting = bench.setting();
     assert!(setting.contains(" x1000e-3\n") && setting.contains("\"jumps\":{}"), "{setting}");

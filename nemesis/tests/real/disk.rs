@@ -291,7 +291,7 @@ fn with_a_journal_a_synced_file_keeps_its_name_and_without_one_it_may_not() {
                     stage.cut_power(0, PowerLoss::Everything);
                     stage.undo(0);
                     let found = std::fs::read(stage.path("new/file")).ok();
-                    assert_eq!(found, survives.then(|| b"synced".to_vec()), "{kind}");
+                    assert_eq!(found, survives.then(|| b"synced".to_vec()), "{kind:?}");
                 });
             }
         },

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use labrys_faults::types::{Effect, Fault, FaultReport, Nodes, RestartData};
+use labrys_faults::types::{Effect, Fault, FaultReport, Nodes, Request, RestartData};
 use labrys_host::{DaemonSpec, Host, ProcessState};
 
 use crate::bench::{Bench, effects};
@@ -182,7 +182,7 @@ fn a_fault_that_ends_early_leaves_the_data_unchanged() {
     bench.with_nemesis(|nemesis| {
         nemesis.apply(0, restart(RestartData::Stale)).unwrap();
         let before = bench.counts();
-        let reports = nemesis.undo_all().unwrap();
+        let reports = nemesis.call(&Request::UndoAll).unwrap();
         assert_eq!(descriptions_in(&reports[0]), ["got no old data: the fault ended early"]);
         assert!(!reports[0].evidence.took_effect, "{reports:?}");
         assert_eq!((bench.copies(), bench.starts()), (Vec::new(), 1));

@@ -7,7 +7,7 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::process::Command;
 
-use labrys_faults::types::Fault;
+use labrys_faults::types::{Fault, Request};
 use labrys_host::ProcessState;
 use labrys_nemesis::{NemesisClient, ignore_terminal_signals, serve};
 use nix::sys::signal::{Signal, kill};
@@ -34,7 +34,7 @@ fn the_nemesis_survives_signals_and_undoes_everything_at_eof() {
     client.apply(0, Fault::Pause { target: vec!["n1".to_owned()] }).unwrap();
     for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP] {
         kill(Pid::from_raw(i32::try_from(nemesis.id()).unwrap()), signal).unwrap();
-        client.set_daemons(BTreeMap::new()).unwrap();
+        client.call(&Request::SetDaemons { daemons: BTreeMap::new() }).unwrap();
         assert_eq!(bench.state(), ProcessState::Stopped, "{signal} ended the fault");
     }
     drop(client);

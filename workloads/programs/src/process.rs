@@ -36,20 +36,10 @@ const TICK: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 const MAX_QUOTED_CHARS: usize = 200;
 
-/// A program failed, or broke the protocol.
+/// A program failed, or broke the protocol. The message may have several lines, e.g. a traceback.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[error(
-    "{program} failed{}: {problem}",
-    operation.as_ref().map(|text| format!(" on {text}")).unwrap_or_default()
-)]
-pub struct ProgramError {
-    /// The program's path.
-    pub program: String,
-    /// A description of the operation that the program was asked about, if that is known.
-    pub operation: Option<String>,
-    /// What went wrong. It may have several lines, e.g. a traceback.
-    pub problem: String,
-}
+#[error("{0}")]
+pub struct ProgramError(String);
 
 /// A [`ProgramError`] whose operation has not been described yet.
 #[derive(Clone, Debug, Deserialize)]
@@ -158,11 +148,8 @@ impl Program {
         describe: impl Fn(u64) -> Option<String>,
     ) -> ProgramError {
         let operation = failure.operation.and_then(describe);
-        ProgramError {
-            program: self.path.display().to_string(),
-            operation,
-            problem: failure.problem,
-        }
+        let on = operation.map(|text| format!(" on {text}")).unwrap_or_default();
+        ProgramError(format!("{} failed{on}: {}", self.path.display(), failure.problem))
     }
 
     pub(crate) fn start(&self) -> Result<(Process, Hello), Failure> {

@@ -119,17 +119,40 @@ impl Generator for Split {
         if let Some(divide) = self.divide.take() {
             self.parts = divide(context.scope());
         }
-        let mut earliest = Earliest { context, candidates: 0, best: None, weight: 0 };
-        self.parts.retain_mut(|part| {
-            let peeked = if self.skips_busy && !context.any_free_in(&part.threads) {
+        // The earliest time so far, and the position of the winning part among those that remain.
+        let mut best: Option<(u64, usize)> = None;
+        // Ties are broken by weighted reservoir sampling (Vitter, "Random sampling with a
+        // reservoir", 1985), which needs the total weight of the parts tied at that time.
+        let mut tied_weight = 0;
+        let mut position = 0;
+        while let Some(Part { threads, weight, child }) = self.parts.get_mut(position) {
+            let peeked = if self.skips_busy && !context.any_free_in(threads) {
                 Peek::Pending
             } else {
-                part.child.peek(&context.restricted(&part.threads))
+                child.peek(&context.restricted(threads))
             };
-            earliest.offer(peeked, part.weight)
-        });
-        self.chosen = earliest.best.map(|(_, position)| position);
-        match earliest.best {
+            match (peeked, best) {
+                (Peek::Exhausted, _) => {
+                    self.parts.remove(position);
+                    continue;
+                }
+                (Peek::Pending, _) => {}
+                (Peek::At(at_ns), Some((best_ns, _))) if at_ns > best_ns => {}
+                (Peek::At(at_ns), Some((best_ns, _))) if at_ns == best_ns => {
+                    tied_weight += *weight;
+                    if context.draw(position as u64) % tied_weight < *weight {
+                        best = Some((at_ns, position));
+                    }
+                }
+                (Peek::At(at_ns), _) => {
+                    tied_weight = *weight;
+                    best = Some((at_ns, position));
+                }
+            }
+            position += 1;
+        }
+        self.chosen = best.map(|(_, position)| position);
+        match best {
             Some((at_ns, _)) => Peek::At(at_ns),
             None if self.parts.is_empty() => Peek::Exhausted,
             None => Peek::Pending,
@@ -146,46 +169,6 @@ impl Generator for Split {
         let Some(thread) = context.thread_of(event) else { return };
         for part in self.parts.iter_mut().filter(|part| part.threads.contains(thread)) {
             part.child.update(&context.restricted(&part.threads), event);
-        }
-    }
-}
-
-/// Selects the earliest of several peek results, breaking ties by weighted reservoir sampling
-/// (Vitter, "Random sampling with a reservoir", 1985).
-///
-/// The caller offers the peek result of each part in order, and removes the exhausted parts from
-/// its list as it goes. Exhausted parts are therefore not counted here, so that the winner's
-/// position is an index into the remaining list.
-struct Earliest<'c, 'a> {
-    context: &'c Context<'a>,
-    /// Number of parts offered so far that are not exhausted.
-    candidates: usize,
-    /// The earliest time so far, in nanoseconds, and the position of the winning part.
-    best: Option<(u64, usize)>,
-    /// Total weight of the parts that are tied at the earliest time.
-    weight: u64,
-}
-
-impl Earliest<'_, '_> {
-    /// Considers the peek result of the next part. Returns `false` if that part is exhausted.
-    fn offer(&mut self, peeked: Peek, weight: u64) -> bool {
-        if let Peek::At(at_ns) = peeked {
-            self.consider(at_ns, weight);
-        }
-        let is_alive = peeked != Peek::Exhausted;
-        self.candidates += usize::from(is_alive);
-        is_alive
-    }
-
-    fn consider(&mut self, at_ns: u64, weight: u64) {
-        match self.best {
-            Some((best_ns, _)) if at_ns > best_ns => return,
-            Some((best_ns, _)) if at_ns == best_ns => self.weight += weight,
-            _ => self.weight = weight,
-        }
-        if self.weight == weight || self.context.draw(self.candidates as u64) % self.weight < weight
-        {
-            self.best = Some((at_ns, self.candidates));
         }
     }
 }

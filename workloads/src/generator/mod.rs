@@ -165,10 +165,7 @@ pub trait GeneratorExt: Generator + Sized + 'static {
     }
 
     /// Restricts the generator to the threads for which `belongs` returns `true`.
-    fn on_threads(
-        self,
-        belongs: impl Fn(Thread) -> bool + Send + 'static,
-    ) -> impl Generator + 'static {
+    fn on_threads(self, belongs: fn(Thread) -> bool) -> impl Generator + 'static {
         threads::OnThreads { inner: self, belongs, set: None }
     }
 }

@@ -15,14 +15,14 @@ pub fn nemesis(inner: impl Generator + 'static) -> impl Generator {
     inner.on_threads(|thread| matches!(thread, Thread::Nemesis(_)))
 }
 
-pub(super) struct OnThreads<G, F> {
+pub(super) struct OnThreads<G> {
     pub inner: G,
-    pub belongs: F,
+    pub belongs: fn(Thread) -> bool,
     /// The threads for which `belongs` holds, computed on first use.
     pub set: Option<ThreadSet>,
 }
 
-impl<G, F: Fn(Thread) -> bool> OnThreads<G, F> {
+impl<G> OnThreads<G> {
     fn restricted<'a>(&mut self, context: &Context<'a>) -> Context<'a> {
         let all = context.threads().all();
         let set = self
@@ -32,7 +32,7 @@ impl<G, F: Fn(Thread) -> bool> OnThreads<G, F> {
     }
 }
 
-impl<G: Generator, F: Fn(Thread) -> bool + Send> Generator for OnThreads<G, F> {
+impl<G: Generator> Generator for OnThreads<G> {
     fn peek(&mut self, context: &Context<'_>) -> Peek {
         let context = self.restricted(context);
         self.inner.peek(&context)

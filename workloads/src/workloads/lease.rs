@@ -36,8 +36,8 @@ use rand::Rng as _;
 use super::{Round, Workload, WorkloadOptions, used_keys};
 use crate::Op;
 use crate::generator::{
-    BoxGenerator, Context, Generator, GeneratorExt, Invocation, Next, Peek, concurrent_keys,
-    in_sequence, phases,
+    BoxGenerator, Context, Generator, GeneratorExt, Invocation, Next, Peek, assign,
+    concurrent_keys, in_sequence, phases,
 };
 use crate::register::read;
 
@@ -309,18 +309,14 @@ impl Generator for Lifecycle {
     }
 
     fn take(&mut self, context: &Context<'_>) -> Invocation {
-        let thread =
-            context.choose_free().expect("an operation is only taken while a thread is free");
-        let process = context.process(thread);
-        let op = if self.holder_due_ns().is_some_and(|due_ns| due_ns <= context.time_ns) {
-            self.in_flight = Some((process.clone(), context.time_ns));
-            self.holder_op()
-        } else {
-            let gap_ms = self.rng.random_range(READ_GAP_MS.0..=READ_GAP_MS.1);
-            self.read_ns = context.time_ns.saturating_add(gap_ms * MILLISECOND_NS);
-            read()
-        };
-        Invocation { thread, process, op }
+        if self.holder_due_ns().is_some_and(|due_ns| due_ns <= context.time_ns) {
+            let invocation = assign(context, self.holder_op());
+            self.in_flight = Some((invocation.process.clone(), context.time_ns));
+            return invocation;
+        }
+        let gap_ms = self.rng.random_range(READ_GAP_MS.0..=READ_GAP_MS.1);
+        self.read_ns = context.time_ns.saturating_add(gap_ms * MILLISECOND_NS);
+        assign(context, read())
     }
 
     fn update(&mut self, context: &Context<'_>, event: &Event) {

@@ -45,7 +45,6 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         name: register::NAME,
         summary: "reads, writes and compare-and-set on independent keys; must be linearizable",
         checked_by: CheckedBy::Model(ModelId::CasRegister),
-        clients: register::NAME,
         weight: 3,
         build: register::build,
         weaker: None,
@@ -55,7 +54,6 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         name: lease::NAME,
         summary: "keys attached to leases; none may expire early or reappear",
         checked_by: CheckedBy::Model(ModelId::Lease),
-        clients: lease::NAME,
         weight: 2,
         build: lease::build,
         weaker: None,
@@ -66,7 +64,6 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "transactions that append to lists and read them; must satisfy the isolation \
                   level",
         checked_by: CheckedBy::Model(ModelId::ListAppend),
-        clients: transactions::LIST_APPEND,
         // A list preserves a lost or duplicated write forever; in a register, the next write hides
         // it.
         weight: 6,
@@ -78,7 +75,6 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         name: transactions::RW_REGISTER,
         summary: "transactions that read and write registers; must satisfy the isolation level",
         checked_by: CheckedBy::Model(ModelId::RwRegister),
-        clients: transactions::RW_REGISTER,
         weight: 1,
         build: transactions::rw_register,
         weaker: None,
@@ -88,7 +84,6 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         name: lock::NAME,
         summary: "writes guarded by a lock; a stale fencing token must be rejected",
         checked_by: CheckedBy::Model(ModelId::FencedRegister),
-        clients: lock::NAME,
         weight: 2,
         build: lock::build,
         weaker: None,
@@ -99,7 +94,6 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "writes and resumed watches; every change must be delivered exactly once, in \
                   order",
         checked_by: CheckedBy::Model(ModelId::Log),
-        clients: watch::NAME,
         weight: 2,
         build: watch::build,
         weaker: None,
@@ -109,7 +103,6 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         name: additions::SET,
         summary: "additions to sets; no element may be lost or duplicated",
         checked_by: CheckedBy::Model(ModelId::Set),
-        clients: additions::SET,
         weight: 1,
         build: additions::set,
         weaker: Some((ModelId::SetFull, eventual::set)),
@@ -119,7 +112,6 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         name: additions::COUNTER,
         summary: "counter increments; each must count exactly once",
         checked_by: CheckedBy::Model(ModelId::Counter),
-        clients: additions::COUNTER,
         weight: 1,
         build: additions::counter,
         weaker: Some((ModelId::EventualCounter, eventual::counter)),
@@ -129,7 +121,6 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         name: bank::NAME,
         summary: "transfers between accounts; the sum of all balances must stay the same",
         checked_by: CheckedBy::Model(ModelId::Bank),
-        clients: bank::NAME,
         weight: 1,
         build: bank::build,
         weaker: None,
@@ -139,7 +130,6 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         name: additions::QUEUE,
         summary: "enqueues and dequeues; no element may be dequeued twice or out of order",
         checked_by: CheckedBy::Model(ModelId::Queue),
-        clients: additions::QUEUE,
         weight: 0,
         build: additions::queue,
         weaker: Some((ModelId::TotalQueue, eventual::queue)),
@@ -149,7 +139,6 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         name: sessions::NAME,
         summary: "writes and possibly stale reads; must satisfy the session guarantees",
         checked_by: CheckedBy::SessionGuarantees,
-        clients: register::NAME,
         weight: 0,
         build: sessions::build,
         weaker: None,
@@ -159,7 +148,6 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         name: additions::IDS,
         summary: "ID generation; every ID must be unique",
         checked_by: CheckedBy::Model(ModelId::UniqueIds),
-        clients: additions::IDS,
         weight: 0,
         build: additions::ids,
         weaker: None,
@@ -169,7 +157,6 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         name: write_skew::NAME,
         summary: "concurrent inserts into an empty range; at most one may succeed",
         checked_by: CheckedBy::Model(ModelId::WriteSkew),
-        clients: write_skew::NAME,
         weight: 0,
         build: write_skew::build,
         weaker: None,
@@ -180,7 +167,6 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "records appended to logs and fetched by offset; none may be lost, skipped or \
                   duplicated",
         checked_by: CheckedBy::Model(ModelId::Kafka),
-        clients: kafka::NAME,
         weight: 1,
         build: kafka::build,
         weaker: None,
@@ -190,7 +176,6 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         name: conditional::NAME,
         summary: "writes on the condition of an ETag or version; must be linearizable",
         checked_by: CheckedBy::Model(ModelId::VersionedRegister),
-        clients: conditional::NAME,
         weight: 2,
         build: conditional::build,
         weaker: None,
@@ -474,21 +459,12 @@ const MAX_CONCURRENCY: usize = 100_000;
 
 /// An error in building a workload.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the error messages document the variants")]
-pub enum WorkloadError {
-    #[error("unknown workload `{name}`. Use {}", known.join(", "))]
-    UnknownWorkload { name: String, known: Vec<&'static str> },
-    #[error("{option} = {value}: {reason}")]
-    Option { option: &'static str, value: String, reason: String },
-}
+#[error("{0}")]
+pub struct WorkloadError(String);
 
 impl WorkloadError {
-    fn option(
-        option: &'static str,
-        value: impl fmt::Display,
-        reason: impl Into<String>,
-    ) -> WorkloadError {
-        WorkloadError::Option { option, value: value.to_string(), reason: reason.into() }
+    fn option(option: &str, value: impl fmt::Display, reason: impl fmt::Display) -> WorkloadError {
+        WorkloadError(format!("{option} = {value}: {reason}"))
     }
 }
 
@@ -501,10 +477,6 @@ pub struct WorkloadEntry {
     pub summary: &'static str,
     /// What checks the workload's histories, starting from an empty state.
     pub checked_by: CheckedBy,
-    /// The name of the workload whose operations a client must implement. It is usually this
-    /// workload's own name. But `sessions`, for example, names `register`, so every system that
-    /// supports `register` also supports `sessions`.
-    pub clients: &'static str,
     /// Relative probability of being picked when `--workload` is not given. A workload of weight 0
     /// is left out if the system lists many others, and otherwise has weight 1.
     pub weight: u32,
@@ -518,6 +490,14 @@ pub struct WorkloadEntry {
     pub probe: fn(Value) -> Op,
 }
 
+impl WorkloadEntry {
+    /// Returns the name of the workload whose operations a client must implement. Every system
+    /// that supports `register` also supports `sessions`.
+    pub fn clients(&self) -> &'static str {
+        if self.name == sessions::NAME { register::NAME } else { self.name }
+    }
+}
+
 /// Validates `options` and builds the workload called `name`.
 pub fn build(name: &str, options: &WorkloadOptions) -> Result<Workload, WorkloadError> {
     let entry = entry(name)?;
@@ -529,10 +509,8 @@ pub fn build(name: &str, options: &WorkloadOptions) -> Result<Workload, Workload
 /// Looks up the workload called `name`.
 pub fn entry(name: &str) -> Result<&'static WorkloadEntry, WorkloadError> {
     WORKLOADS.iter().find(|entry| entry.name == name).ok_or_else(|| {
-        WorkloadError::UnknownWorkload {
-            name: name.to_owned(),
-            known: WORKLOADS.iter().map(|entry| entry.name).collect(),
-        }
+        let known: Vec<_> = WORKLOADS.iter().map(|entry| entry.name).collect();
+        WorkloadError(format!("unknown workload `{name}`. Use {}", known.join(", ")))
     })
 }
 
@@ -626,10 +604,8 @@ mod tests {
             ),
         ];
         for (options, expected) in refused {
-            match build("register", &options).err() {
-                Some(WorkloadError::Option { option, .. }) => assert_eq!(option, expected),
-                other => panic!("{expected}: {other:?}"),
-            }
+            let error = build("register", &options).err().expect(expected).to_string();
+            assert!(error.starts_with(&format!("{expected} = ")), "{expected}: {error}");
         }
     }
 }

@@ -426,7 +426,7 @@ impl Description {
     pub fn supported_workloads(&self) -> Vec<&str> {
         let has = |name: &str| self.workloads.iter().any(|known| known == name);
         let others =
-            WORKLOADS.iter().filter(|row| has(row.clients) && !has(row.name)).map(|row| row.name);
+            WORKLOADS.iter().filter(|row| has(row.clients()) && !has(row.name)).map(|row| row.name);
         self.workloads.iter().map(String::as_str).chain(others).collect()
     }
 

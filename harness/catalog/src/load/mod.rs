@@ -237,7 +237,7 @@ fn system(
 /// than register operations.
 pub fn for_workload(mut system: System, workload: &str) -> System {
     let has_registers =
-        labrys_workloads::entry(workload).is_ok_and(|entry| entry.clients == register::NAME);
+        labrys_workloads::entry(workload).is_ok_and(|entry| entry.clients() == register::NAME);
     let is_other = !has_registers && workload != NO_WORKLOAD;
     if is_other && let Some(command) = system.description.other_client.take() {
         system.description.client = ClientKind::Program(command);

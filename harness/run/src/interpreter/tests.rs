@@ -45,7 +45,6 @@ type Behaviour = Arc<dyn Fn(Op, u64) -> PendingOutcome + Send + Sync>;
 struct Scripted {
     behaviour: Behaviour,
     opened: Arc<Mutex<Vec<(u64, usize)>>>,
-    closed: Arc<AtomicUsize>,
     dropped: Arc<AtomicUsize>,
 }
 
@@ -58,7 +57,6 @@ impl Scripted {
         Scripted {
             behaviour: Arc::new(move |op, process| Box::pin(behaviour(op, process))),
             opened: Arc::default(),
-            closed: Arc::default(),
             dropped: Arc::default(),
         }
     }
@@ -85,10 +83,6 @@ impl ClientFactory for Scripted {
 impl Client for ScriptedClient {
     async fn invoke(&mut self, op: &Op, _: Duration) -> Outcome {
         (self.script.behaviour)(op.clone(), self.process).await
-    }
-
-    async fn close(self: Box<Self>) {
-        self.script.closed.fetch_add(1, Ordering::SeqCst);
     }
 }
 
@@ -262,7 +256,7 @@ async fn consecutive_generators_share_processes_and_clients() {
     interpreter.close().await;
     assert_eq!(sink.events().len(), 12);
     assert_eq!(script.opened(), [(0, 0)]);
-    assert_eq!(script.closed.load(Ordering::SeqCst), 1);
+    assert_eq!(script.dropped.load(Ordering::SeqCst), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -316,11 +310,6 @@ async fn an_indeterminate_outcome_retires_the_process_and_drops_the_client() {
         let ended_ms = if error == ":timeout" { 1250 } else { 0 };
         assert_eq!(result.events[1].time_ns / 1_000_000, ended_ms, "{error}");
         assert_eq!(script.opened(), [(0, 0), (1, 0)], "{error}");
-        assert_eq!(
-            script.closed.load(Ordering::SeqCst),
-            1,
-            "{error}: only the healthy client is closed"
-        );
         assert_eq!(script.dropped.load(Ordering::SeqCst), 2, "{error}");
     }
 }

@@ -21,8 +21,6 @@ const GRACE_PERIOD: Duration = Duration::from_millis(250);
 /// Time to open a client. It is short, because the thread is blocked meanwhile, and its next
 /// operation tries again.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time to close a client. It is short, because a client that hangs can simply be dropped.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Keeps a generator that retries a skipped operation from spinning.
 const SKIP_DELAY: Duration = Duration::from_millis(1);
 
@@ -87,10 +85,7 @@ impl Worker {
         while let Some(job) = jobs.recv().await {
             guard.report(self.perform(job).await);
         }
-        if let Some(OpenClient { client, .. }) = self.opened.take() {
-            // If closing fails or times out, the client is simply dropped.
-            let _ = tokio::time::timeout(CLOSE_TIMEOUT, catch(client.close())).await;
-        }
+        drop_quietly(self.opened.take());
     }
 
     async fn perform(&mut self, job: Invocation) -> Result<Event> {

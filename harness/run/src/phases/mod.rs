@@ -400,7 +400,7 @@ async fn run_final_phases(
         // the updates of old keys, which could repair a divergence.
         if has_recovered && !stop.is_requested() {
             let leaves_data = labrys_workloads::entry(&config.workload)
-                .is_ok_and(|entry| entry.clients == register::NAME);
+                .is_ok_and(|entry| entry.clients() == register::NAME);
             let (digests, not_compared) = cluster
                 .compare_replicas(&active.first_digests, leaves_data, config.recovery_timeout())
                 .await?;

@@ -82,10 +82,6 @@ impl Client for FreshKeysClient {
     fn last_node(&self) -> Option<&str> {
         self.client.last_node()
     }
-
-    async fn close(self: Box<Self>) {
-        self.client.close().await;
-    }
 }
 
 #[cfg(test)]

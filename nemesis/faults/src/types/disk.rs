@@ -1,7 +1,6 @@
 //! Faults of disks, power cuts, and the disks that implement them.
 
 use std::fmt;
-use std::str::FromStr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -166,33 +165,4 @@ pub enum DiskKind {
     Journaled,
     /// A real ext4 on a loop device. Requires root and supports only power cuts.
     Ext4,
-}
-
-impl DiskKind {
-    /// All kinds.
-    pub const ALL: [DiskKind; 3] = [DiskKind::Fuse, DiskKind::Journaled, DiskKind::Ext4];
-}
-
-impl fmt::Display for DiskKind {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.pad(match self {
-            DiskKind::Fuse => "fuse",
-            DiskKind::Journaled => "journaled",
-            DiskKind::Ext4 => "ext4",
-        })
-    }
-}
-
-impl FromStr for DiskKind {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let known = DiskKind::ALL.into_iter().find(|kind| kind.to_string() == text);
-        known.ok_or_else(|| {
-            format!(
-                "unknown disk `{text}`; known: {}",
-                DiskKind::ALL.map(|kind| kind.to_string()).join(", ")
-            )
-        })
-    }
 }

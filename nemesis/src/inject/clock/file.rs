@@ -37,10 +37,9 @@ struct ClockCommand {
 }
 
 /// The node's response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Deserialize)]
 struct Reading {
     serial: u64,
-    rate_permille: u64,
     machine_ns: u64,
     before_ns: u64,
     after_ns: u64,

@@ -191,43 +191,12 @@ impl Engine {
     /// Undoes all faults ahead of schedule, with retries. Skips actions that a fault performs only
     /// at its scheduled end, such as restoring old data.
     pub fn undo_all(&mut self) -> Result<Vec<FaultReport>, Failure> {
-        self.ahead_of_schedule(Engine::undo_all_with_retries)
-    }
-
-    /// Undoes what an earlier process has left, and returns the reports of the faults that are
-    /// gone. A reboot stays, and keeps the node down for its duration.
-    pub fn undo_inherited(&mut self) -> Vec<FaultReport> {
-        let ids = self.active_ids(|family| family != Family::Reboot);
-        let mut reports = BTreeMap::new();
-        let timeouts = self.run.timeouts;
-        timeouts.retry_undo(|| {
-            for &fault_id in &ids {
-                match self.ahead_of_schedule(|engine| engine.undo(fault_id)) {
-                    Ok(report) => drop(reports.entry(fault_id).or_insert(report)),
-                    Err(failure) => {
-                        tracing::warn!(%failure, "cannot undo a fault of the previous process")
-                    }
-                }
-            }
-            reports.len() == ids.len()
-        });
-        reports.into_values().collect()
-    }
-
-    fn ahead_of_schedule<T>(&mut self, undo: impl FnOnce(&mut Engine) -> T) -> T {
-        let before = std::mem::replace(&mut self.run.is_early, true);
-        let undone = undo(self);
-        self.run.is_early = before;
-        undone
-    }
-
-    fn undo_all_with_retries(&mut self) -> Result<Vec<FaultReport>, Failure> {
         let mut reports = BTreeMap::new();
         let timeouts = self.run.timeouts;
         let is_done = timeouts.retry_undo(|| {
             let ids: Vec<u64> = self.run.active.keys().copied().collect();
             for fault_id in ids {
-                let report = self.undo(fault_id).unwrap_or_else(|_| self.report(fault_id));
+                let report = self.undo_early(fault_id).unwrap_or_else(|_| self.report(fault_id));
                 reports.insert(fault_id, report);
             }
             self.run.active.is_empty()
@@ -240,6 +209,34 @@ impl Engine {
             faults: reports.into_values().collect(),
             left_behind: self.run.active.keys().copied().collect(),
         })
+    }
+
+    /// Undoes what an earlier process has left, and returns the reports of the faults that are
+    /// gone. A reboot stays, and keeps the node down for its duration.
+    pub fn undo_inherited(&mut self) -> Vec<FaultReport> {
+        let ids = self.active_ids(|family| family != Family::Reboot);
+        let mut reports = BTreeMap::new();
+        let timeouts = self.run.timeouts;
+        timeouts.retry_undo(|| {
+            for &fault_id in &ids {
+                match self.undo_early(fault_id) {
+                    Ok(report) => drop(reports.entry(fault_id).or_insert(report)),
+                    Err(failure) => {
+                        tracing::warn!(%failure, "cannot undo a fault of the previous process")
+                    }
+                }
+            }
+            reports.len() == ids.len()
+        });
+        reports.into_values().collect()
+    }
+
+    /// Like [`Engine::undo`], but ahead of schedule.
+    fn undo_early(&mut self, fault_id: u64) -> Result<FaultReport, Failure> {
+        self.run.is_early = true;
+        let undone = self.undo(fault_id);
+        self.run.is_early = false;
+        undone
     }
 
     /// Marks the nodes as shut down permanently. No daemon is started afterwards.
@@ -268,11 +265,10 @@ impl Engine {
 
     fn roll_back(&mut self, fault_id: u64) -> Failure {
         let resolved = self.run.active[&fault_id].resolved.to_string();
-        let (report, outcome, left_behind) =
-            match self.ahead_of_schedule(|engine| engine.undo(fault_id)) {
-                Ok(report) => (report, "it was rolled back", Vec::new()),
-                Err(_) => (self.report(fault_id), "the rollback failed too", vec![fault_id]),
-            };
+        let (report, outcome, left_behind) = match self.undo_early(fault_id) {
+            Ok(report) => (report, "it was rolled back", Vec::new()),
+            Err(_) => (self.report(fault_id), "the rollback failed too", vec![fault_id]),
+        };
         let message = format!("fault {fault_id} ({resolved}) could not be applied; {outcome}");
         Failure { message, faults: vec![report], left_behind }
     }
@@ -281,7 +277,7 @@ impl Engine {
     /// on all nodes.
     fn step(&mut self, fault_id: u64, step: InjectionPhase) -> bool {
         self.run.step_began_us = machine_us();
-        let Some(fault) = self.run.active.get(&fault_id) else { return false };
+        let fault = &self.run.active[&fault_id];
         let StepReport { observations, failures, daemons } = step::take(&self.run, fault, step);
         let succeeded = failures.is_empty();
         self.run.daemons.extend(daemons);
@@ -292,11 +288,9 @@ impl Engine {
         succeeded
     }
 
+    /// Returns the report of an active fault.
     fn report(&self, fault_id: u64) -> FaultReport {
-        self.run
-            .active
-            .get(&fault_id)
-            .map_or(FaultReport::new(fault_id), |fault| fault.report.clone())
+        self.run.active[&fault_id].report.clone()
     }
 
     fn append_to_journal(&self, entry: &Entry) -> Result<(), JournalError> {

@@ -166,9 +166,9 @@ fn a_fault_that_cannot_be_undone_at_the_end_is_reported_and_stays_in_the_journal
 #[test]
 fn the_client_reports_an_exited_nemesis_and_malformed_responses() {
     let mut exited = NemesisClient::new(io::empty(), Vec::new());
-    assert!(matches!(exited.undo_all(), Err(ClientError::NemesisExited)));
+    assert!(matches!(exited.call(&Request::UndoAll), Err(ClientError::NemesisExited)));
     let mut garbled = NemesisClient::new(Cursor::new("running 1 test\n"), Vec::new());
-    assert!(matches!(garbled.undo_all(), Err(ClientError::MalformedResponse(_))));
+    assert!(matches!(garbled.call(&Request::UndoAll), Err(ClientError::MalformedResponse(_))));
     let mut without_report = NemesisClient::new(Cursor::new("{\"Ok\":[]}\n"), Vec::new());
     assert!(matches!(without_report.undo(0), Err(ClientError::MalformedResponse(_))));
 }

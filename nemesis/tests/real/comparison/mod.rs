@@ -39,13 +39,13 @@ fn play_and_cut(kind: DiskKind, losses: &[PowerLoss]) -> Vec<(String, State)> {
             stage.undo(seed);
             let left = player.read_state();
             if let Err(why) = player.history.allows(kind, &left) {
-                panic!("{kind}, seed {seed}, {loss}: {why}, after\n{}", results.join("\n"));
+                panic!("{kind:?}, seed {seed}, {loss}: {why}, after\n{}", results.join("\n"));
             }
             cuts_with_loss += u64::from(left != visible);
             seen.extend(results.into_iter().zip(player.history.states.into_iter().skip(1)));
         }
     });
-    assert!(cuts_with_loss > cases() / 3, "{kind}: only {cuts_with_loss} cuts lost anything");
+    assert!(cuts_with_loss > cases() / 3, "{kind:?}: only {cuts_with_loss} cuts lost anything");
     seen
 }
 

@@ -76,7 +76,7 @@ pub fn with_program<T>(
     let program = loop {
         match Program::load(&path) {
             // Another test forked while the file was open for writing.
-            Err(error) if error.problem.contains("Text file busy") => std::thread::yield_now(),
+            Err(error) if error.to_string().contains("Text file busy") => std::thread::yield_now(),
             loaded => break loaded.map_err(|error| error.to_string())?,
         }
     };

@@ -104,7 +104,6 @@ impl Cluster {
             let has_failed = matches!(outcome, Outcome::Fail { .. });
             if !(has_failed || matches!(outcome, Outcome::Info { .. })) || outcome.is_answer() {
                 served += 1;
-                client.close().await;
                 continue;
             }
             let is_program = matches!(self.system.description.client, ClientKind::Program(_));
@@ -119,7 +118,6 @@ impl Cluster {
             if !has_failed || !matches!(connected.await, Ok(Ok(_))) {
                 return Err(problem);
             }
-            client.close().await;
             refusal.get_or_insert(problem);
         }
         let only_leaders = refusal.is_some() && (1..=self.group_ranges().len()).contains(&served);

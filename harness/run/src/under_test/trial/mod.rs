@@ -72,7 +72,7 @@ impl<'a> Trial<'a> {
     /// recovery.
     pub fn new(cluster: &'a Cluster, workload: &'a Source, within: Duration) -> Trial<'a> {
         let is_register =
-            matches!(workload, Source::BuiltIn(entry) if entry.clients == register::NAME);
+            matches!(workload, Source::BuiltIn(entry) if entry.clients() == register::NAME);
         Trial {
             cluster,
             within,
@@ -166,11 +166,7 @@ impl<'a> Trial<'a> {
         op: Op,
     ) -> Outcome {
         match clients.open(0, node).await {
-            Ok(mut client) => {
-                let outcome = client.invoke(&op, timeout).await;
-                client.close().await;
-                outcome.without_fields()
-            }
+            Ok(mut client) => client.invoke(&op, timeout).await.without_fields(),
             Err(error) => Outcome::Fail { error: Value::from(error.to_string()) },
         }
     }
