@@ -60,7 +60,6 @@ pub enum Request {
     SetLatency { link_us: u32, sync_us: u32 },
     /// Replies with the answer of the [online checker](crate::Config::online_checker). Nothing runs
     /// meanwhile, and no virtual time passes.
-    #[serde(rename = "ask-referee")]
     AskOnlineChecker,
     /// Sends [`Notice::Tick`](crate::device::Notice::Tick) to all devices now.
     Tick,

@@ -60,9 +60,7 @@ pub struct Config {
     /// The source of all choices: the order of threads, latencies, and the programs' random
     /// numbers.
     pub seed: Seed,
-    /// What the wall clocks show at the start, apart from a seeded fraction of a second. The
-    /// default is [`next_midnight`].
-    #[serde(default = "next_midnight")]
+    /// What the wall clocks show at the start, apart from a seeded fraction of a second.
     pub date: SystemTime,
     /// The absolute path of the program.
     pub program: PathBuf,
@@ -83,7 +81,6 @@ pub struct Config {
     /// The request and reply pipes of a process outside the sandbox, which checks the mirrored
     /// files during the run. Each [`AskOnlineChecker`](control::Request::AskOnlineChecker) writes a
     /// byte to the first, and waits for one from the second.
-    #[serde(rename = "referee")]
     pub online_checker: Option<[PathBuf; 2]>,
     /// Paths that must stay readable. Inside, `/tmp`, `/var/tmp` and `/run` start empty apart from
     /// these, and all other files are read-only, so that one run cannot influence the next. Those
@@ -176,10 +173,6 @@ pub struct Summary {
     /// The program's exit code, or 128 plus the signal that killed it. Its descendants are killed
     /// when it exits.
     pub exit_code: u8,
-    /// The virtual time that has passed.
-    pub elapsed: Duration,
-    /// The number of system calls that stopped in the supervisor.
-    pub calls: u64,
     /// A hash of the trace. Two runs with the same digest made the same calls at the same times,
     /// with the same arguments and results.
     pub digest: u64,

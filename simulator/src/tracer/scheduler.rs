@@ -6,7 +6,7 @@
 
 use std::fs::File;
 use std::os::fd::AsFd;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Instant, SystemTime};
 
 use rand::Rng as _;
 use rustix::event::PollFd;
@@ -102,7 +102,6 @@ struct Scheduler {
     read_ns: i64,
     /// The true time that corresponds to its last clock read.
     reached_ns: i64,
-    calls: u64,
 }
 
 /// Starts the program and runs it to its end. The calling process must be PID 1 of the sandbox,
@@ -138,17 +137,14 @@ pub fn supervise(
         last_turn_ns: 0,
         read_ns: 0,
         reached_ns: 0,
-        calls: 0,
     };
     let exit_code = scheduler.run(await_inspection);
-    let Scheduler { mut world, slow_points, calls, .. } = scheduler;
+    let Scheduler { mut world, slow_points, .. } = scheduler;
     world.devices.stop();
     let digest = world.trace.finish().doing("writing the trace")?;
     let kernel = rustix::system::uname().release().to_string_lossy().into_owned();
     Ok(Summary {
         exit_code: exit_code?,
-        elapsed: Duration::from_nanos(world.now_ns.cast_unsigned()),
-        calls,
         digest,
         stalls: slow_points.stalls,
         busy_loops: world.busy_loops.into_found(),
@@ -372,7 +368,6 @@ impl Scheduler {
     /// Notes the call that a thread is about to make. Returns whether the thread keeps its turn.
     fn at_call(&mut self, tid: Tid) -> Result<bool, Error> {
         let registers = sys::registers(tid).doing(TRACING)?;
-        self.calls += 1;
         let class = calls::class_of(&mut self.world, &mut self.files, tid, registers);
         if class == CallClass::Visible
             && let Some(stall_ns) = self.slow_points.overdue(&self.world, tid)

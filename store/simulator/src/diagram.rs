@@ -52,13 +52,11 @@ pub fn trace_violation(config: &Config, directory: &RunDirectory) -> anyhow::Res
 /// history's clock, except heartbeats. Times are printed as if the history had begun at the Unix
 /// epoch.
 fn log(trace: &Trace, node: usize, to_ns: u64) -> String {
-    let sent = trace.messages.iter().zip(trace.routine());
-    let sent: Vec<_> = sent
-        .filter(|(message, is_routine)| {
-            !is_routine && message.from == node && trace.history_ns(message.sent_ns) <= to_ns
-        })
-        .collect();
-    let sent = sent[sent.len().saturating_sub(MESSAGES_LOGGED)..].iter().map(|(message, _)| {
+    let is_logged = |message: &&Arrow| {
+        !message.is_routine && message.from == node && trace.history_ns(message.sent_ns) <= to_ns
+    };
+    let sent: Vec<_> = trace.messages.iter().filter(is_logged).collect();
+    let sent = sent[sent.len().saturating_sub(MESSAGES_LOGGED)..].iter().map(|message| {
         let lost_suffix = if message.arrived_ns.is_some() { "" } else { " (lost)" };
         (message.sent_ns, format!("to n{}: {}{lost_suffix}", message.to + 1, message.label))
     });
@@ -153,13 +151,10 @@ pub fn of_run(title: &str, run: &Run<'_>) -> Diagram {
     let named = |letter: char| move |number: usize| format!("{letter}{}", number + 1);
     let lines = clients.iter().copied().map(named('c')).chain((0..nodes).map(named('n'))).collect();
     let clients = clients.len();
-    let arrows = trace.messages.iter().zip(trace.routine()).map(|(message, is_routine)| Arrow {
+    let arrows = trace.messages.iter().map(|message| Arrow {
         from: clients + message.from,
         to: clients + message.to,
-        sent_ns: message.sent_ns,
-        arrived_ns: message.arrived_ns,
-        label: message.label.clone(),
-        is_routine,
+        ..message.clone()
     });
     let calls = trace.calls.iter().filter_map(|call| {
         let client = line_of(call.client)?;

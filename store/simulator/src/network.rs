@@ -10,18 +10,15 @@ use rand::Rng as _;
 
 use crate::environment::duration_ns;
 
-#[derive(Clone, Debug)]
-enum Fault {
-    /// These links drop everything.
-    Cut(BTreeSet<(usize, usize)>),
-    /// The fault applies to messages from and to these nodes.
-    Nodes(BTreeSet<usize>, LinkFault),
-}
-
-impl Fault {
-    fn cuts(&self, from: usize, to: usize) -> bool {
-        matches!(self, Fault::Cut(links) if links.contains(&(from, to)))
-    }
+/// A fault of the messages from and to some nodes.
+#[derive(Debug)]
+struct Degradation {
+    nodes: BTreeSet<usize>,
+    fault: LinkFault,
+    /// When each bandwidth-limited link is next idle, by receiver.
+    idle_at_ns: BTreeMap<usize, u64>,
+    /// When it first affected a message. A growing delay ramps up from then.
+    begun_ns: Option<u64>,
 }
 
 /// Message counts by (sender, receiver).
@@ -35,11 +32,9 @@ pub struct Network {
     message_us: (u64, u64),
     /// Arrival time of the latest message on each link.
     last_ns: BTreeMap<(usize, usize), u64>,
-    faults: BTreeMap<u64, Fault>,
-    /// When each bandwidth-limited link is next idle, by fault and receiver.
-    idle_at_ns: BTreeMap<(u64, usize), u64>,
-    /// When each fault first affected a message. Growing delays ramp up from then.
-    begun_ns: BTreeMap<u64, u64>,
+    /// The links that drop everything, by fault.
+    cuts: BTreeMap<u64, BTreeSet<(usize, usize)>>,
+    degradations: BTreeMap<u64, Degradation>,
     /// Number of messages that each fault has affected.
     affected: BTreeMap<u64, MessageCounts>,
 }
@@ -52,26 +47,25 @@ impl Network {
             rng,
             message_us,
             last_ns: BTreeMap::new(),
-            faults: BTreeMap::new(),
-            idle_at_ns: BTreeMap::new(),
-            begun_ns: BTreeMap::new(),
+            cuts: BTreeMap::new(),
+            degradations: BTreeMap::new(),
             affected: BTreeMap::new(),
         }
     }
 
     pub fn cut(&mut self, id: u64, links: BTreeSet<(usize, usize)>) {
-        self.faults.insert(id, Fault::Cut(links));
+        self.cuts.insert(id, links);
     }
 
     pub fn degrade(&mut self, id: u64, nodes: BTreeSet<usize>, fault: LinkFault) {
-        self.faults.insert(id, Fault::Nodes(nodes, fault));
+        let degradation = Degradation { nodes, fault, idle_at_ns: BTreeMap::new(), begun_ns: None };
+        self.degradations.insert(id, degradation);
     }
 
     /// Ends a fault and returns the number of messages that it affected.
     pub fn heal(&mut self, id: u64) -> MessageCounts {
-        self.faults.remove(&id);
-        self.idle_at_ns.retain(|(fault, _), _| *fault != id);
-        self.begun_ns.remove(&id);
+        self.cuts.remove(&id);
+        self.degradations.remove(&id);
         self.affected.remove(&id).unwrap_or_default()
     }
 
@@ -80,13 +74,12 @@ impl Network {
         duration_ns(self.message_us, 1_000, &mut self.rng)
     }
 
-    /// Returns whether a partition drops a message on this link, and counts the drop. Used for
-    /// client links, which only partitions affect.
+    /// Returns whether a partition drops a message on this link, and counts the drop. No other
+    /// fault affects client links.
     pub fn loses(&mut self, from: usize, to: usize) -> bool {
-        let Network { faults, affected, .. } = self;
         let mut is_lost = false;
-        for (id, _) in faults.iter().filter(|(_, fault)| fault.cuts(from, to)) {
-            *affected.entry(*id).or_default().entry((from, to)).or_default() += 1;
+        for (id, _) in self.cuts.iter().filter(|(_, links)| links.contains(&(from, to))) {
+            *self.affected.entry(*id).or_default().entry((from, to)).or_default() += 1;
             is_lost = true;
         }
         is_lost
@@ -97,24 +90,20 @@ impl Network {
     pub fn deliver(&mut self, now_ns: u64, from: usize, to: usize, bytes: u64) -> Vec<u64> {
         let mut delivery = Delivery {
             arrives_ns: now_ns + self.latency_ns(),
-            copies: 1,
+            copies: if self.loses(from, to) { 0 } else { 1 },
             reordered: false,
             reset: false,
         };
-        let Network { rng, faults, affected, idle_at_ns, begun_ns, .. } = self;
-        for (id, fault) in faults.iter() {
-            let is_affected = match fault {
-                Fault::Cut(links) => delivery.cut(links.contains(&(from, to))),
-                Fault::Nodes(nodes, fault) if nodes.contains(&from) || nodes.contains(&to) => {
-                    let link_idle_ns = idle_at_ns.entry((*id, to)).or_default();
-                    let elapsed_ms = (now_ns - *begun_ns.entry(*id).or_insert(now_ns)) / 1_000_000;
-                    delivery.degrade(*fault, elapsed_ms, rng)
-                        | delivery.throttle(fault.bandwidth_kbit, link_idle_ns, now_ns, bytes)
-                }
-                Fault::Nodes(..) => false,
-            };
+        for (id, Degradation { nodes, fault, idle_at_ns, begun_ns }) in &mut self.degradations {
+            if !nodes.contains(&from) && !nodes.contains(&to) {
+                continue;
+            }
+            let link_idle_ns = idle_at_ns.entry(to).or_default();
+            let elapsed_ms = (now_ns - *begun_ns.get_or_insert(now_ns)) / 1_000_000;
+            let is_affected = delivery.degrade(*fault, elapsed_ms, &mut self.rng)
+                | delivery.throttle(fault.bandwidth_kbit, link_idle_ns, now_ns, bytes);
             if is_affected {
-                *affected.entry(*id).or_default().entry((from, to)).or_default() += 1;
+                *self.affected.entry(*id).or_default().entry((from, to)).or_default() += 1;
             }
         }
         let Delivery { mut arrives_ns, copies, reordered, reset } = delivery;
@@ -148,13 +137,6 @@ struct Delivery {
 }
 
 impl Delivery {
-    fn cut(&mut self, is_cut: bool) -> bool {
-        if is_cut {
-            self.copies = 0;
-        }
-        is_cut
-    }
-
     /// Applies `fault`, which began `elapsed_ms` ago. Returns whether it affected the message.
     fn degrade(&mut self, fault: LinkFault, elapsed_ms: u64, rng: &mut Rng) -> bool {
         let mut happens = |permille: u16| permille > 0 && rng.random_range(0..1000) < permille;

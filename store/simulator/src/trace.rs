@@ -3,23 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_raft::{Message, MessageBody};
-use labrys_reports::lamport::Mark;
+use labrys_reports::lamport::{Arrow, Mark};
 use labrys_store::client::logic::Reply;
 
 use crate::event_queue::EventQueue;
 use crate::world::Event;
-
-/// A message between two nodes.
-#[allow(missing_docs, reason = "the field names are self-explanatory")]
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TracedMessage {
-    pub sent_ns: u64,
-    /// Arrival time, or `None` if the message was lost.
-    pub arrived_ns: Option<u64>,
-    pub from: usize,
-    pub to: usize,
-    pub label: String,
-}
 
 /// A client request, or the reply to one.
 #[allow(missing_docs, reason = "the field names are self-explanatory")]
@@ -42,8 +30,8 @@ pub struct Trace {
     /// Simulated time at which the history starts. History timestamps are relative to it.
     pub history_begins_ns: u64,
     pub is_kept: bool,
-    /// Messages between nodes, in order of sending.
-    pub messages: Vec<TracedMessage>,
+    /// Messages between nodes, in order of sending. Each line is the index of a node.
+    pub messages: Vec<Arrow>,
     /// Client requests and replies, in order of sending.
     pub calls: Vec<TracedCall>,
     /// Node events, in order of time. Each line is the index of a node.
@@ -63,7 +51,7 @@ impl Trace {
             return 0;
         }
         let label = label_of(message);
-        self.messages.push(TracedMessage { sent_ns, arrived_ns: None, from, to, label });
+        self.messages.push(Arrow { from, to, sent_ns, arrived_ns: None, label, is_routine: false });
         self.messages.len() - 1
     }
 
@@ -112,6 +100,7 @@ impl Trace {
             number += 1;
             message.arrived_ns.is_some() || !in_flight.contains(&(number - 1))
         });
+        self.mark_routine();
         self
     }
 
@@ -173,25 +162,23 @@ fn label_of_reply(reply: &Reply) -> String {
 }
 
 impl Trace {
-    /// Returns for each message whether it is routine. A heartbeat or a successful append reply is
-    /// routine if the previous message of the same kind on its link had the same label and the same
-    /// outcome (delivered or lost). O(n).
-    pub fn routine(&self) -> Vec<bool> {
+    /// Marks the routine messages. A heartbeat or a successful append reply is routine if the
+    /// previous message of the same kind on its link had the same label and the same outcome
+    /// (delivered or lost). O(n).
+    pub(crate) fn mark_routine(&mut self) {
         let mut last: BTreeMap<(usize, usize, bool), (&str, bool)> = BTreeMap::new();
-        let mut routine = Vec::with_capacity(self.messages.len());
-        for message in &self.messages {
+        for message in &mut self.messages {
             let is_heartbeat = message.label.starts_with("heartbeat");
             if !is_heartbeat && !message.label.starts_with("Append ok") {
-                routine.push(false);
                 continue;
             }
             let now = (message.label.as_str(), message.arrived_ns.is_some());
             let before = last.insert((message.from, message.to, is_heartbeat), now);
             // The first heartbeat or reply on a link is routine if the commit or match index that
             // it reports is 0.
-            routine.push(before.map_or(message.label.ends_with("=0"), |before| before == now));
+            message.is_routine =
+                before.map_or(message.label.ends_with("=0"), |before| before == now);
         }
-        routine
     }
 }
 
@@ -201,7 +188,8 @@ mod tests {
 
     #[test]
     fn heartbeats_with_the_same_content_and_outcome_are_routine() {
-        let message = |label: &str, arrived_ns| TracedMessage {
+        let message = |label: &str, arrived_ns| Arrow {
+            is_routine: false,
             sent_ns: 0,
             arrived_ns,
             from: 0,
@@ -217,7 +205,9 @@ mod tests {
             message("RequestVote term=2", None),
             message("RequestVote term=2", None),
         ];
-        let trace = Trace { is_kept: true, messages, ..Trace::default() };
-        assert_eq!(trace.routine(), [true, false, true, false, true, false, false]);
+        let mut trace = Trace { is_kept: true, messages, ..Trace::default() };
+        trace.mark_routine();
+        let routine: Vec<bool> = trace.messages.iter().map(|message| message.is_routine).collect();
+        assert_eq!(routine, [true, false, true, false, true, false, false]);
     }
 }

@@ -20,7 +20,7 @@ mod row_process;
 mod rows;
 pub mod simulation;
 pub mod store;
-mod table;
+pub mod table;
 
 pub use options::{AFTER_HELP, CheckOptions, run};
 pub use row_process::serve_row;

@@ -17,9 +17,10 @@ pub(crate) fn machine() -> String {
 }
 
 /// Formats a Markdown table. In the heading and in the rows, ` | ` separates the cells.
-pub(crate) fn markdown(heading: &str, rows: &[String]) -> String {
+pub fn markdown(heading: &str, rows: &[String]) -> String {
     let rule = " --- |".repeat(heading.split('|').count());
-    format!("| {heading} |\n|{rule}\n| {} |\n", rows.join(" |\n| "))
+    let rows: String = rows.iter().map(|row| format!("| {row} |\n")).collect();
+    format!("| {heading} |\n|{rule}\n{rows}")
 }
 
 /// A plain-text table, printed row by row and kept for `--markdown`.

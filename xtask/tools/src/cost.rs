@@ -2,11 +2,10 @@
 //! on real nodes.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::path::Path;
 
 use anyhow::Result;
-use labrys_bench::Report;
+use labrys_bench::{Report, table};
 use labrys_run::runner::RunRequest;
 use labrys_simulator::Cost;
 use nix::sys::resource::{UsageWho, getrusage};
@@ -30,10 +29,9 @@ pub struct Options {
 
 /// Returns a table in Markdown, with a row for each system.
 pub fn measure(options: &Options) -> Result<Report> {
-    let mut table = "| system | real nodes, CPU s | simulated, CPU s | ratio | stops, thousands | \
-        seconds by program (starts) |\n"
-        .to_owned();
-    table += "| --- | --- | --- | --- | --- | --- |\n";
+    let heading = "system | real nodes, CPU s | simulated, CPU s | ratio | stops, thousands | \
+        seconds by program (starts)";
+    let mut rows = Vec::new();
     let mut results = Vec::new();
     for system in &options.systems {
         eprintln!("measuring {system}");
@@ -53,12 +51,11 @@ pub fn measure(options: &Options) -> Result<Report> {
             serde_json::json!({ "system": system, "real_s": real_s, "simulated_s": simulated_s }),
         );
         let ratio = simulated_s / real_s;
-        writeln!(
-            table,
-            "| {system} | {real_s:.1} | {simulated_s:.1} | {ratio:.1} × | {stops} | {account} |"
-        )?;
+        rows.push(format!(
+            "{system} | {real_s:.1} | {simulated_s:.1} | {ratio:.1} × | {stops} | {account}"
+        ));
     }
-    Ok(Report { results: results.into(), table, is_wrong: false })
+    Ok(Report { results: results.into(), table: table::markdown(heading, &rows), is_wrong: false })
 }
 
 /// Performs a run, and returns the CPU time of all its processes.

@@ -4,9 +4,6 @@
 use super::call::{Call, Outcome};
 use crate::tracer::memory::{Address, Buffer, Pointer};
 
-/// The positions of the registers that hold the arguments of a system call.
-const POSITIONS: &[usize] = &[0, 1, 2, 3, 4, 5];
-
 /// A descriptor of the calling process.
 pub type Fd = i32;
 
@@ -73,7 +70,7 @@ macro_rules! emulations {
         {
             fn run(self, call: &mut Call<'_>) -> Outcome {
                 let mut _registers = &call.registers()[..];
-                call.hash_arguments(const { POSITIONS.split_at(0 $(+ $argument::REGISTERS)*).0 });
+                call.hash_arguments(0 $(+ $argument::REGISTERS)*);
                 self(call, $(take::<$argument>(&mut _registers)),*)
             }
         }

@@ -214,23 +214,22 @@ impl<'c> Call<'c> {
         self.data_hash = xxh3_64_with_seed(bytes, self.data_hash);
     }
 
-    /// Adds the arguments at the `declared` positions to the record. Addresses are left out, since
-    /// they depend on the kernel.
-    pub fn hash_arguments(&mut self, declared: &[usize]) {
+    /// Adds the first `declared` arguments to the record. Addresses are left out, since they
+    /// depend on the kernel.
+    pub fn hash_arguments(&mut self, declared: usize) {
         const LOWEST_ADDRESS: u64 = 1 << 21;
-        let positions = match self.known() {
+        let count = match self.known() {
             // Most operations leave the later registers unset.
-            Some(Sysno::fcntl | Sysno::ioctl | Sysno::open) => &[0, 1][..],
-            Some(Sysno::futex | Sysno::openat | Sysno::semctl) => &[0, 1, 2],
+            Some(Sysno::fcntl | Sysno::ioctl | Sysno::open) => 2,
+            Some(Sysno::futex | Sysno::openat | Sysno::semctl) => 3,
             // These emulations do not declare the offset or length, but the trace should cover
             // them.
-            Some(Sysno::pwrite64 | Sysno::pwritev | Sysno::fallocate) => &[0, 1, 2, 3],
-            Some(Sysno::ftruncate | Sysno::truncate) => &[0, 1],
+            Some(Sysno::pwrite64 | Sysno::pwritev | Sysno::fallocate) => 4,
+            Some(Sysno::ftruncate | Sysno::truncate) => 2,
             _ => declared,
         };
-        let registers = self.registers();
-        for &position in positions {
-            self.hash(&registers[position].min(LOWEST_ADDRESS).to_le_bytes());
+        for &register in &self.registers()[..count] {
+            self.hash(&register.min(LOWEST_ADDRESS).to_le_bytes());
         }
     }
 

@@ -25,27 +25,8 @@ See docs/scenarios.md. Exit codes: 0 no violation within the bounds, 1 a violati
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct Arguments {
-    /// Number of nodes, 2 or 3
-    #[arg(long, default_value_t = Bounds::default().nodes)]
-    nodes: usize,
-    /// Highest election term, 1 to 7
-    #[arg(long, default_value_t = Bounds::default().highest_term)]
-    terms: u64,
-    /// Maximum number of election timeouts [default: as many as the terms allow]
-    #[arg(long)]
-    timeouts: Option<u8>,
-    /// Maximum number of restarts
-    #[arg(long, default_value_t = Bounds::default().restarts)]
-    restarts: u8,
-    /// Maximum number of steps [default: no limit]
-    #[arg(long)]
-    depth: Option<usize>,
-    /// Start with n1 as the leader of term 1, elected by n2, instead of before the first election
-    #[arg(long)]
-    from_leader: bool,
-    /// Maximum number of states; each takes about 100 bytes of memory
-    #[arg(long, default_value_t = Bounds::default().states)]
-    states: usize,
+    #[command(flatten)]
+    bounds: Bounds,
     /// Enable a known bug of the store; repeatable
     #[arg(long, value_name = "NAME")]
     defect: Vec<Defect>,
@@ -58,17 +39,8 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
-    let bounds = Bounds {
-        nodes: arguments.nodes,
-        from_leader: arguments.from_leader,
-        highest_term: arguments.terms,
-        depth: arguments.depth.unwrap_or(usize::MAX),
-        timeouts: arguments.timeouts,
-        restarts: arguments.restarts,
-        states: arguments.states,
-    };
-    let explored =
-        explore(&bounds, arguments.defect.iter().copied().collect()).map_err(usage("explore"))?;
+    let explored = explore(&arguments.bounds, arguments.defect.iter().copied().collect())
+        .map_err(usage("explore"))?;
     if let (Some(file), Some(found)) = (&arguments.svg, &explored.violation) {
         write_file(file, draw(arguments, found))?;
     }
@@ -91,7 +63,7 @@ fn draw(arguments: &Arguments, found: &Found) -> String {
     let title = format!("{} violated{with}, in {} steps", found.property, found.steps.len());
     let trace = &found.trace;
     let history = &History::default();
-    let run = Run { nodes: arguments.nodes, threads: 0, clients: &[], trace, history };
+    let run = Run { nodes: arguments.bounds.nodes, threads: 0, clients: &[], trace, history };
     svg(&diagram::of_run(&title, &run), Window::whole(usize::MAX))
 }
 

@@ -57,23 +57,28 @@ use self::state::{Action, MAX_NODES, MAX_TERMS, State};
 use crate::trace::{Trace, label_of};
 
 /// Bounds of an exploration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::Args)]
 pub struct Bounds {
-    /// Number of nodes: 2 or 3.
+    /// Number of nodes, 2 or 3
+    #[arg(long, default_value_t = Bounds::default().nodes)]
     pub nodes: usize,
-    /// Whether to start with n1 elected by n2 in term 1 and its first messages in flight, rather
-    /// than with fresh nodes.
-    pub from_leader: bool,
-    /// Highest term in which a node may campaign, from 1 to 7.
+    /// Highest election term, 1 to 7
+    #[arg(long = "terms", value_name = "TERMS", default_value_t = Bounds::default().highest_term)]
     pub highest_term: u64,
-    /// Maximum number of steps from the initial state.
-    pub depth: usize,
-    /// Maximum number of election timeouts per execution. With `None`, only `highest_term` limits
-    /// them.
+    /// Maximum number of election timeouts [default: as many as the terms allow]
+    #[arg(long)]
     pub timeouts: Option<u8>,
-    /// Maximum number of restarts per execution.
+    /// Maximum number of restarts
+    #[arg(long, default_value_t = Bounds::default().restarts)]
     pub restarts: u8,
-    /// Maximum number of states, which bounds memory use.
+    /// Maximum number of steps [default: no limit]
+    #[arg(long)]
+    pub depth: Option<usize>,
+    /// Start with n1 as the leader of term 1, elected by n2, instead of before the first election
+    #[arg(long)]
+    pub from_leader: bool,
+    /// Maximum number of states; each takes about 100 bytes of memory
+    #[arg(long, default_value_t = Bounds::default().states)]
     pub states: usize,
 }
 
@@ -83,7 +88,7 @@ impl Default for Bounds {
             nodes: 3,
             from_leader: false,
             highest_term: 3,
-            depth: usize::MAX,
+            depth: None,
             timeouts: None,
             restarts: 0,
             states: 20_000_000,
@@ -149,7 +154,8 @@ fn search(bounds: &Bounds, defects: Defects, keeps_obsolete: bool) -> anyhow::Re
     let mut by_depth = vec![1; begin + 1];
     let mut found = None;
     let mut gave_up = false;
-    while found.is_none() && begin < search.known.len() && by_depth.len() <= bounds.depth {
+    let max_depth = bounds.depth.unwrap_or(usize::MAX);
+    while found.is_none() && begin < search.known.len() && by_depth.len() <= max_depth {
         let end = search.known.len();
         if end > bounds.states {
             gave_up = true;
@@ -388,6 +394,7 @@ impl Search<'_> {
             // The last step fails, so its successor state does not matter.
             state = self.take(&state, action).unwrap_or(state);
         }
+        trace.mark_routine();
         Found { property, what, steps, trace }
     }
 }

@@ -29,8 +29,8 @@ fn options(bounds: &Bounds) -> String {
     if bounds.from_leader {
         options += " --from-leader";
     }
-    if bounds.depth < usize::MAX {
-        options += &format!(" --depth {}", bounds.depth);
+    if let Some(depth) = bounds.depth {
+        options += &format!(" --depth {depth}");
     }
     options
 }
@@ -59,7 +59,7 @@ fn explored(bounds: &Bounds, defects: impl IntoIterator<Item = Defect>) -> Explo
 fn assert_safe(bounds: &Bounds) {
     let explored = explored(bounds, []);
     assert_eq!(explored.violation, None);
-    assert_eq!(explored.is_complete, bounds.depth == usize::MAX);
+    assert_eq!(explored.is_complete, bounds.depth.is_none());
     let depth = explored.by_depth.len() - 1;
     let coverage = if explored.is_complete { "all" } else { "all up to that depth" };
     assert_documented(&format!(
@@ -83,7 +83,7 @@ fn three_nodes_are_safe_in_every_state_up_to_term_2_also_with_a_restart() {
 
 #[test]
 fn three_nodes_are_safe_up_to_the_depth_of_the_figure_8_counterexample() {
-    assert_safe(&Bounds { depth: 20, ..figure_8() });
+    assert_safe(&Bounds { depth: Some(20), ..figure_8() });
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
+use labrys_bench::table;
 use labrys_checker::verdict::Validity;
 use labrys_config::{ConfigError, TestOptions, invalid};
 use labrys_run::parallel::{in_parallel, job_count};
@@ -303,13 +304,12 @@ fn markdown(
     correct: &[Outcome],
     in_process: bool,
 ) -> String {
-    let mut text = "| defect | found | time to detection, by seed | found by |".to_owned();
+    let mut heading = "defect | found | time to detection, by seed | found by".to_owned();
     if in_process {
-        text += " runs | shrunk to (faults, nodes, operations) |";
+        heading += " | runs | shrunk to (faults, nodes, operations)";
     }
-    let rule = " --- |".repeat(text.matches(" |").count());
-    text += &format!("\n|{rule}\n");
-    text.extend(by_defect(defective).map(|outcomes| row(outcomes, in_process)));
+    let rows: Vec<_> = by_defect(defective).map(|outcomes| row(outcomes, in_process)).collect();
+    let mut text = table::markdown(&heading, &rows);
     let trials = if in_process { "searches" } else { "runs" };
     text += &format!("\n{} of {} {trials} found their defect.", found(defective), defective.len());
     let runs: u64 = correct.iter().map(|outcome| outcome.runs).sum();
@@ -334,12 +334,11 @@ fn row(outcomes: &[Outcome], in_process: bool) -> String {
     let by: BTreeSet<&str> =
         outcomes.iter().filter_map(|run| run.result.detected_by.as_deref()).collect();
     let by = by.into_iter().collect::<Vec<_>>().join(", ");
-    let mut text =
-        format!("| `{name}` | {}/{} | {times} | {by} |", found(outcomes), outcomes.len());
+    let mut text = format!("`{name}` | {}/{} | {times} | {by}", found(outcomes), outcomes.len());
     if in_process {
         let runs =
             outcomes.iter().map(|outcome| outcome.runs.to_string()).collect::<Vec<_>>().join(", ");
-        text += &format!(" {runs} | {} |", outcomes[0].shrunk.as_deref().unwrap_or("–"));
+        text += &format!(" | {runs} | {}", outcomes[0].shrunk.as_deref().unwrap_or("–"));
     }
-    text + "\n"
+    text
 }
