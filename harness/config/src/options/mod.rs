@@ -106,6 +106,7 @@ macro_rules! options {
             /// the run is now valid, its faults are tried with enough other seeds to show that the
             /// bug is fixed. A gate runs such a campaign once, with its own seed
             #[arg(skip)]
+            #[serde(alias = "failure")]
             pub violation: Option<RecordedViolation>,
         }
 
