@@ -39,17 +39,11 @@ pub(crate) static LONG_FORK: Declaration = Declaration {
     not_checked: &[],
 };
 
-/// Returns the key and the result of a read step.
-fn read(step: &Value) -> Option<(&Value, &Value)> {
-    match step.as_sequence() {
-        Some([f, key, value]) if matches!(f.as_name(), Some("r" | "read")) => Some((key, value)),
-        _ => None,
-    }
-}
-
 /// Returns the keys and results of a read-only transaction, or `None` for any other.
 fn reads_of(transaction: &Value) -> Option<Vec<(&Value, &Value)>> {
-    transaction.as_sequence()?.iter().map(read).collect()
+    MicroOp::all_in(transaction)
+        .map(|step| (step.f == "r").then_some((step.key, step.value)))
+        .collect()
 }
 
 fn check(
