@@ -4,7 +4,7 @@ use std::fs;
 
 use labrys_prerequisites::requires;
 
-use crate::common::{Finished, INVALID, UNKNOWN, USAGE, root, run};
+use crate::common::{Finished, INVALID, USAGE, root, run};
 use crate::services::project;
 
 const CLIENTS: &str = "client = { etcd = {} }\n\
@@ -26,17 +26,23 @@ fn through_etcd(campaign: &str, options: &str) -> Finished {
     finished
 }
 
-/// Returns the campaigns for real nodes of the defects that are not marked, by their names.
-fn campaigns() -> Vec<(String, toml::Value)> {
-    let campaign = |entry: std::io::Result<fs::DirEntry>| {
+/// Returns the files of the defects that are not marked, by their names.
+fn unmarked() -> Vec<(String, toml::Table)> {
+    let mut defects = Vec::new();
+    for entry in fs::read_dir(root().join("store/defects")).unwrap() {
         let path = entry.unwrap().path();
         let file: toml::Table = fs::read_to_string(&path).unwrap().parse().unwrap();
-        if file.contains_key("hidden-from-clients") || file.contains_key("etcd-lacks") {
-            return None;
+        if !file.contains_key("hidden-from-clients") && !file.contains_key("etcd-lacks") {
+            defects.push((path.file_stem().unwrap().to_str().unwrap().to_owned(), file));
         }
-        Some((path.file_stem()?.to_str()?.to_owned(), file.get("real")?.clone()))
-    };
-    fs::read_dir(root().join("store/defects")).unwrap().filter_map(campaign).collect()
+    }
+    defects
+}
+
+/// Returns the campaigns for real nodes of the defects that are not marked, by their names.
+fn campaigns() -> Vec<(String, toml::Value)> {
+    let campaign = |(name, mut file): (String, toml::Table)| Some((name, file.remove("real")?));
+    unmarked().into_iter().filter_map(campaign).collect()
 }
 
 /// Asserts that each campaign finds its defect with one of three seeds.
@@ -45,15 +51,23 @@ fn expect_found(campaigns: &[(String, toml::Value)]) {
         let campaign = toml::to_string(campaign).unwrap();
         (1..=3).all(|seed| {
             let options = format!("--defect {name} --fail-fast --swarm false --seed {seed}");
-            let finished = through_etcd(&campaign, &options);
-            // A node that has lost or repeated a change never reaches the revision of the others.
-            let has_diverged =
-                finished.code == Some(UNKNOWN) && finished.printed().contains(" has applied ");
-            finished.code != Some(INVALID) && !has_diverged
+            through_etcd(&campaign, &options).code != Some(INVALID)
         })
     };
     let missed: Vec<&String> = campaigns.iter().filter(is_missed).map(|(name, _)| name).collect();
     assert!(campaigns.len() > 5 && missed.is_empty(), "missed {missed:?}");
+}
+
+#[test]
+fn the_manual_names_each_unmarked_defect_that_has_no_campaign() {
+    let further: toml::Table = include_str!("etcd_campaigns.toml").parse().unwrap();
+    let manual = fs::read_to_string(root().join("store/server/README.md")).unwrap();
+    let (_, rest) = manual.split_once("No campaign has yet shown").unwrap();
+    let (sentence, _) = rest.split_once('.').unwrap();
+    for (name, file) in unmarked() {
+        let has_campaign = file.contains_key("real") || further.contains_key(&name);
+        assert_eq!(sentence.contains(&format!("`{name}`")), !has_campaign, "{name}");
+    }
 }
 
 #[test]
