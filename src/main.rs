@@ -101,7 +101,8 @@ fn main() -> ExitCode {
             {
                 let file = first.to_string_lossy();
                 eprintln!(
-                    "labrys: {file} is not a command. To check a history, run `labrys check {file}`"
+                    "labrys: {file} is not a command. To check a history, run `labrys check {}`",
+                    labrys_sanitize::shell::path(&first)
                 );
                 return ExitCode::from(exit::USAGE);
             }

@@ -114,11 +114,7 @@ impl ReadOptions {
 /// Formats a command-line option with its value, quoted for a shell: `--initial '[1 2]'`.
 #[must_use]
 pub fn argument(option: &str, value: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_=:./".contains(c);
-    if !value.is_empty() && value.chars().all(is_plain) {
-        return format!("--{option} {value}");
-    }
-    format!("--{option} '{}'", value.replace('\'', r"'\''"))
+    format!("--{option} {}", labrys_sanitize::shell::word(value))
 }
 
 /// Returns the text under which `--outcome` looks up a type, status or error. For a structured

@@ -1,9 +1,11 @@
 //! Safe output. `SECURITY.md` describes the threat model.
 //!
 //! - [`text`] makes untrusted text safe to display.
+//! - [`shell`] quotes the commands that are printed for pasting.
 //! - [`fs`] writes files without following symbolic links.
 //! - [`secrets`] keeps passwords and tokens out of files and logs.
 
 pub mod fs;
 pub mod secrets;
+pub mod shell;
 pub mod text;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use labrys_checker::declaration::{Levels, Property};
 use labrys_checker::{CheckSpec, ModelId};
-use labrys_sanitize::text;
+use labrys_sanitize::{shell, text};
 
 /// Returns the name of the history in `paths`, of which there must be at least one.
 pub fn name_of(paths: &[PathBuf]) -> String {
@@ -17,9 +17,7 @@ pub fn name_of(paths: &[PathBuf]) -> String {
 }
 
 pub fn quoted(paths: &[PathBuf]) -> String {
-    let quote =
-        |path: &PathBuf| shlex::try_quote(&path.to_string_lossy()).unwrap_or_default().into_owned();
-    paths.iter().map(quote).collect::<Vec<_>>().join(" ")
+    paths.iter().map(shell::path).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns the command that checks `files` with `spec`.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use labrys_history::argument;
 use labrys_history::{EventKind, FOUND, Format, History, Outcome, Value, code};
 
 use super::{CheckSpec, Question, models_with_field};
@@ -185,6 +186,7 @@ fn echoed_amounts(history: &History, model: &Declaration) -> Option<String> {
     let f = echo.f();
     Some(format!(
         "the result of {f}, which repeats its argument. Only if your test recorded the counter's \
-         new value, add --function {f}={f}-and-get"
+         new value, add {}",
+        argument("function", &format!("{f}={f}-and-get"))
     ))
 }

@@ -38,7 +38,8 @@ pub fn inspect(
 ) -> Result<ExitStatus> {
     let file = CampaignFile::read(&run.config(), listener)?;
     if !file.options.capabilities().replays {
-        let fix = format!("Simulate it first: labrys sim {}", run.config().display());
+        let fix =
+            format!("Simulate it first: labrys sim {}", labrys_sanitize::shell::path(run.config()));
         return Err(usage(anyhow!("only a simulated run can be replayed to a moment. {fix}")));
     }
     let at = time_of(place, run).map_err(usage)?;

@@ -21,6 +21,7 @@ use labrys_reports::ci::Suite;
 use labrys_reports::{
     Inputs, RunDescription, counterexample, linearizations, report, scope, summary,
 };
+use labrys_sanitize::shell;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -302,8 +303,12 @@ fn write_counterexamples(page: &Path, arguments: &Arguments, rows: &[Row]) -> an
          of a history that are invalid by themselves. `├──┤` is an operation from its invocation \
          to its completion. `├┄┄▷` is an operation that may take effect later or never. The \
          distances are not to scale.\n\n",
-        arguments.model.as_ref().map(|model| format!(" --model {model}")).unwrap_or_default(),
-        page.display()
+        arguments
+            .model
+            .as_ref()
+            .map(|model| format!(" --model {}", shell::path(model)))
+            .unwrap_or_default(),
+        shell::path(page)
     );
     text.extend(rows.iter().filter_map(|row| row.counterexample.as_deref()));
     write_file(page, &text)

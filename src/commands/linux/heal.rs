@@ -88,7 +88,7 @@ fn heal_here(run: &LocalRun, arguments: &Arguments) -> Outcome {
                  or stop it with `labrys heal --end {}`",
                 init.pid,
                 init.name,
-                arguments.run_directory.display()
+                labrys_sanitize::shell::path(&arguments.run_directory)
             )));
         }
         run.end()?;

@@ -15,6 +15,7 @@ use labrys_run::campaign_file::CampaignFile;
 use labrys_run::doctor::missing_families;
 use labrys_run::recorded::result::{RunResult, never_covered};
 use labrys_run::recorded::runs::{self, RecordedRun};
+use labrys_sanitize::shell;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -159,7 +160,7 @@ pub fn report(
             );
         }
         if config.sweep == Sweep::OFF {
-            println!("next    labrys shrink {}", from_here(directory.path()));
+            println!("next    labrys shrink {}", shell::path(from_here(directory.path())));
         }
     }
     Ok(exit::of(run.verdict.validity))

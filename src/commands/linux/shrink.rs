@@ -11,6 +11,7 @@ use labrys_config::{Sweep, TestOptions, interrupt};
 use labrys_reports::cause::{Cause, Rate};
 use labrys_run::campaign_file::CampaignFile;
 use labrys_run::runner::RunRequest;
+use labrys_sanitize::shell;
 use serde_json::json;
 
 use super::at_least_one;
@@ -202,10 +203,10 @@ fn report_result(
         let run = from_here(run.path());
         eprintln!("\nreport  {run}/report/index.html");
         if cause.moment().is_some() {
-            eprintln!("inside  labrys inspect {run}");
+            eprintln!("inside  labrys inspect {}", shell::path(&run));
         }
     }
-    eprintln!("repeat  {} {}", shrunk.config.testbed.command(), file.display());
+    eprintln!("repeat  {} {}", shrunk.config.testbed.command(), shell::path(&file));
     if arguments.json {
         let needed: Vec<_> = cause
             .iter()

@@ -11,6 +11,7 @@ use labrys_run::runner::Message;
 use labrys_run::swarm;
 use labrys_run::system_check::{CLIENTS_LOG, SystemCheck};
 use labrys_run::under_test::trial::StepStatus;
+use labrys_sanitize::shell;
 use serde_json::json;
 
 use super::bugs;
@@ -226,7 +227,7 @@ fn copy(name: &str, directory: &Path) -> Outcome {
         write_file(&path, content)?;
         println!("{}", path.display());
     }
-    println!("\nEdit these files, then run: labrys system check {}", directory.display());
+    println!("\nEdit these files, then run: labrys system check {}", shell::path(directory));
     Ok(0)
 }
 
@@ -247,12 +248,12 @@ fn translate(compose_file: &Path, directory: &Path) -> Outcome {
         println!(
             "\nWrite a driver and a check (docs/services.md). Then run: labrys sim --system {} \
              --finally CHECK -- DRIVER",
-            directory.display()
+            shell::path(directory)
         );
     } else {
         println!(
             "\nEdit the client in this file, then run: labrys system check {}",
-            directory.display()
+            shell::path(directory)
         );
     }
     Ok(0)
@@ -270,7 +271,7 @@ fn check(arguments: CheckArguments) -> Outcome {
     }
     let replayed = check.in_simulator(|request| tester.run_quietly(request));
     interrupt::check().map_err(Failure::of)?;
-    let system = &check.system;
+    let system = shell::path(&check.system);
     let has_clients = check.find().map_err(Failure::of)?.1 != NO_WORKLOAD;
     let (status, command) = match replayed {
         Ok(()) => {
@@ -291,7 +292,7 @@ fn check(arguments: CheckArguments) -> Outcome {
     };
     tell(Message::Step("replay".to_owned(), status));
     let workload = match &check.workload {
-        Some(name) => format!(" --workload {name}"),
+        Some(name) => format!(" --workload {}", shell::path(name)),
         None if has_clients => String::new(),
         None => " -- YOUR_DRIVER".to_owned(),
     };

@@ -13,6 +13,7 @@ use labrys_reports::ci::{Case, Suite};
 use labrys_reports::scope;
 use labrys_reports::summary::word;
 use labrys_run::recorded::result::{RunResult, SweepProgress, evidence, never_covered};
+use labrys_run::recorded::runs::repeat_command;
 use labrys_run::recorded::runs::{self, TOO_MANY_MISSED};
 use labrys_sort::{InsertAll as _, SharedSort as _};
 use serde::Serialize;
@@ -501,7 +502,7 @@ impl ViolationKind<'_> {
                 Some(Ok(run)) if again.testbed.capabilities().replays => run.config(),
                 _ => again.file.clone(),
             };
-            text += &format!("  repeat  {} {}\n", again.testbed.command(), from_here(file));
+            text += &format!("  repeat  {}\n", repeat_command(again.testbed, &file));
         }
         text
     }

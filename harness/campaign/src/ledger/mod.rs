@@ -449,7 +449,7 @@ impl Ledger {
                 Err(error) => {
                     errors.push(error.context(format!(
                         "try `labrys heal {}` later",
-                        from_here(&attempt.directory)
+                        labrys_sanitize::shell::path(from_here(&attempt.directory))
                     )));
                     lock(&self.state).unsettled.push(attempt);
                 }

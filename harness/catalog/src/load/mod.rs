@@ -36,8 +36,8 @@ pub fn find(name: &str) -> Result<System, ConfigError> {
     let (program, directory) = program_of(&system, version)?;
     if !program.exists() {
         let directory = directory.display();
-        let problem =
-            format!("{name} is not installed in {directory}. Run `labrys system install {name}`");
+        let command = format!("labrys system install {}", labrys_sanitize::shell::word(name));
+        let problem = format!("{name} is not installed in {directory}. Run `{command}`");
         return Err(invalid("--system", problem));
     }
     Ok(System { name: name.to_owned(), program: Some(program), ..system })

@@ -20,6 +20,7 @@ use labrys_history::History;
 use labrys_reports::ci::{Case, Suite};
 use labrys_reports::runs::{Links, RunSummary};
 use labrys_reports::{Inputs, NodeLog, RunDescription, report};
+use labrys_sanitize::shell;
 use serde::de::DeserializeOwned;
 use walkdir::WalkDir;
 
@@ -174,7 +175,7 @@ pub fn describe_config(config: &TestConfig) -> RunDescription {
 /// Returns the command that repeats a run. The path in it is relative, so that the command also
 /// works in the downloaded artifacts of a CI job.
 pub fn repeat_command(testbed: TestbedKind, file: &Path) -> String {
-    format!("{} {}", testbed.command(), shlex::try_quote(&from_here(file)).unwrap_or_default())
+    format!("{} {}", testbed.command(), shell::path(from_here(file)))
 }
 
 /// Writes the report of a run, with the nodes' logs, and returns the path of its page.

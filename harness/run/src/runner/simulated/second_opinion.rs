@@ -56,7 +56,10 @@ pub fn ask(simulated: &Execution, config: &TestConfig, after: Duration) -> Strin
         perform(simulated, &calm).unwrap_or_else(|error| RunResult::failed(config.seed.0, &error));
     let outcome = result.to_string();
     let outcome = outcome.lines().next().unwrap_or_default().trim_end_matches('.');
-    let command = format!("labrys test {}", from_here(simulated.directory.config()));
+    let command = format!(
+        "labrys test {}",
+        labrys_sanitize::shell::path(from_here(simulated.directory.config()))
+    );
     match result.validity {
         Some(Validity::Valid) => "on real nodes, a short run passes. Either the violation is rare \
             there, or the simulator differs from Linux"
