@@ -20,6 +20,9 @@ pub struct ReadOptions {
     /// The format; detected from the content if `None`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub format: Option<Format>,
+    /// The part to read, from 1, of a file that several recorders of one process have written.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub part: Option<u32>,
     /// Whether values are `[key value]` pairs, as in Jepsen's independent workloads; detected from
     /// the values if `None`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -65,6 +68,7 @@ impl ReadOptions {
     pub fn arguments(&self) -> Vec<String> {
         let mut arguments = Vec::new();
         arguments.extend(self.format.map(|format| argument("format", format.name())));
+        arguments.extend(self.part.map(|part| format!("--part {part}")));
         arguments.extend(self.independent.map(|is_split| {
             if is_split { "--independent" } else { "--independent=false" }.to_owned()
         }));

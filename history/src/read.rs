@@ -5,49 +5,29 @@
 //! syntax tree is built. Linear in the length of the text, unless events must be sorted.
 
 use std::collections::BTreeSet;
-use std::io::Read;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use memchr::{memchr_iter, memrchr};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::detect::{detect, start_of_content, wrapper};
+use crate::detect::{detect, wrapper};
 use crate::diagnostic::{Diagnostic, visible};
 use crate::edn::Parser;
 use crate::event::MISSING;
 use crate::foreign::{ForeignEvent, Recorded};
+use crate::header::Section;
+use crate::input::{File, Input};
 use crate::json::{parse_value, too_deep};
 use crate::options::is_same_name;
 use crate::order::{Origin, RawEvents};
-use crate::read_error::{Location, ReadError, Warning};
+use crate::read_error::{ReadError, Warning};
 use crate::record::{Content, Interpreter, Used, intervals};
 use crate::times::{self, Time};
-use crate::unpack::{check_is_text, decode_utf_16, decompress};
 use crate::{
     Event, EventKind, Format, History, MAX_DEPTH, OrderBy, Process, ReadOptions, Refusal, Source,
     Text, Value, completions, drain, functions, keys, normalize,
 };
-
-/// Peak memory per byte of text: the text itself, its events and their values.
-const MEMORY_PER_TEXT_BYTE: usize = 4;
-
-/// A file to read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct File {
-    /// Its name in messages.
-    pub name: PathBuf,
-    /// Where it is; `-` is standard input. It differs from the name for a file that was extracted
-    /// from an archive.
-    pub path: PathBuf,
-}
-
-impl File {
-    /// Returns the file at `path`, under that name.
-    pub fn at(path: impl AsRef<Path>) -> File {
-        File { name: path.as_ref().to_owned(), path: path.as_ref().to_owned() }
-    }
-}
 
 /// A history and the warnings from reading it.
 #[derive(Clone, Debug)]
@@ -58,7 +38,9 @@ pub struct ReadReport {
     pub warnings: Vec<Warning>,
     /// The format of the file.
     pub format: Format,
-    /// Whether every event is on line `index + 1`.
+    /// The version in the file's header, or 1 if it has none. Of several, the oldest.
+    pub version: u32,
+    /// Whether every event is on line `index + 1` after the [`Source::header_lines`].
     pub lines_are_events: bool,
 }
 
@@ -87,28 +69,6 @@ pub fn read_bytes(
     input.read(options)
 }
 
-/// Returns the content of `file`, decompressed if it is in gzip or zstd. Content longer than
-/// `limit_bytes` is cut soon after that length.
-///
-/// # Errors
-/// Fails if the file cannot be read or decompressed.
-pub fn read_start(file: &File, limit_bytes: usize) -> Result<Vec<u8>, ReadError> {
-    // Compression can make data slightly longer, and zstd holds back a window of its output.
-    let compressed_bytes =
-        (limit_bytes as u64).saturating_add(limit_bytes as u64 / 64).saturating_add(16 << 20);
-    let mut bytes = Vec::new();
-    let read = std::fs::File::open(&file.path)
-        .and_then(|source| source.take(compressed_bytes).read_to_end(&mut bytes));
-    read.map_err(|source| ReadError::Io { file: file.name.clone(), source })?;
-    decompress(bytes, limit_bytes).map_err(|message| malformed_file(&file.name, message))
-}
-
-/// Returns the error for a file that cannot be decoded as a whole.
-fn malformed_file(file: &Path, message: String) -> ReadError {
-    let location = Location { file: file.to_owned(), line: 1, column: 1, offset: 0 };
-    ReadError::Malformed { location, message }
-}
-
 /// Parses one EDN value, as on a command line: `nil`, `0`, `{:x 0 :y 0}`.
 ///
 /// # Errors
@@ -122,97 +82,7 @@ pub fn read_value(text: &str) -> Result<Value, String> {
     }
 }
 
-/// The decompressed files, concatenated, so that an offset identifies a position in any of them.
-#[derive(Default)]
-pub struct Input {
-    text: Vec<u8>,
-    is_piped: bool,
-    files: Vec<(PathBuf, Range<usize>)>,
-}
-
 impl Input {
-    /// Loads the parts of one history, such as the logs of its clients or rotated logs, without
-    /// parsing them.
-    ///
-    /// # Errors
-    /// Fails if a file cannot be read or decompressed, or is too large.
-    pub fn load(files: &[File], options: &ReadOptions) -> Result<Input, ReadError> {
-        let mut input = Input::default();
-        for File { name, path } in files {
-            let is_stdin = path == Path::new("-");
-            input.is_piped |= !(if is_stdin { Path::new("/dev/stdin") } else { path }).is_file();
-            let file = if is_stdin { Path::new("standard input") } else { name };
-            let mut bytes = Vec::new();
-            let limit_bytes = (input.remaining_bytes(options) as u64).saturating_add(1);
-            let loaded = if is_stdin {
-                std::io::stdin().take(limit_bytes).read_to_end(&mut bytes)
-            } else {
-                std::fs::File::open(path)
-                    .and_then(|source| source.take(limit_bytes).read_to_end(&mut bytes))
-            };
-            loaded.map_err(|source| ReadError::Io { file: file.to_owned(), source })?;
-            input.append(bytes, file, options)?;
-        }
-        Ok(input)
-    }
-
-    /// Returns the text of all files.
-    #[must_use]
-    pub fn text(&self) -> &[u8] {
-        &self.text
-    }
-
-    /// Returns the text of the file that has `offset`, without its leading comments.
-    #[must_use]
-    pub fn file_at(&self, offset: usize) -> &[u8] {
-        let (_, range) = self.file_with(offset);
-        let text = &self.text[range];
-        &text[start_of_content(text)..]
-    }
-
-    /// Returns the name and the range of the file that has `offset`.
-    fn file_with(&self, offset: usize) -> (PathBuf, Range<usize>) {
-        self.files.iter().rfind(|(_, range)| range.start <= offset).cloned().unwrap_or_default()
-    }
-
-    /// Returns how much more text fits in the memory limit.
-    fn remaining_bytes(&self, options: &ReadOptions) -> usize {
-        options.memory_limit_bytes.map_or(usize::MAX, |limit| {
-            (limit / MEMORY_PER_TEXT_BYTE).saturating_sub(self.text.len())
-        })
-    }
-
-    fn append(
-        &mut self,
-        bytes: Vec<u8>,
-        file: &Path,
-        options: &ReadOptions,
-    ) -> Result<(), ReadError> {
-        let remaining_bytes = self.remaining_bytes(options);
-        let too_large = || ReadError::TooLarge {
-            file: file.to_owned(),
-            limit_bytes: options.memory_limit_bytes.unwrap_or_default(),
-        };
-        let malformed = |message| malformed_file(file, message);
-        if bytes.len() > remaining_bytes {
-            return Err(too_large());
-        }
-        let content = decompress(bytes, remaining_bytes).map_err(malformed)?;
-        check_is_text(&content, file).map_err(malformed)?;
-        if content.len() > remaining_bytes {
-            return Err(too_large());
-        }
-        let text = decode_utf_16(content).map_err(malformed)?;
-        let start = self.text.len();
-        if start == 0 {
-            self.text = text;
-        } else {
-            self.text.extend(text);
-        }
-        self.files.push((file.to_owned(), start..self.text.len()));
-        Ok(())
-    }
-
     /// Parses the files as one history.
     ///
     /// # Errors
@@ -237,17 +107,17 @@ impl Input {
         let used = Used::default();
         let mut reader = Reader::new(self, options, &used);
         let mut format = options.format;
-        for (file, range) in &self.files {
-            reader.open(range.clone());
-            // A client that did nothing says nothing about the format of the others.
-            let is_blank = |text: &[u8]| text.trim_ascii().is_empty();
-            if format.is_none() && is_blank(&self.text[range.clone()]) && !is_blank(&self.text) {
-                continue;
-            }
-            let detected =
-                format.map_or_else(|| detect(&self.text[reader.range.clone()], file), Ok);
-            let detected = detected
-                .map_err(|message| ReadError::UnknownFormat { file: file.clone(), message })?;
+        let sections = self.sections_of(self.chosen_part(options)?);
+        reader.files = self.files.iter().map(|file| file.range.start).collect();
+        for &(position, section) in &sections {
+            let file = &self.files[position].name;
+            reader.open(position, section.range.clone());
+            let detected = match format {
+                Some(format) => format,
+                None if section.version > 1 => Format::JsonLines,
+                None => detect(&self.text[reader.range.clone()], file)
+                    .map_err(|message| ReadError::UnknownFormat { file: file.clone(), message })?,
+            };
             format = Some(detected);
             if let Err(error) = detected.read(&mut reader)
                 && reader.unknown.is_none()
@@ -271,8 +141,13 @@ impl Input {
             return Err(ReadError::UnknownFields { location: self.location(offset), fields });
         }
         let order_by = order_by.map_err(|error| self.refused(error))?;
-        let Reader { raw, source, warnings, .. } = reader;
-        let lines_are_events = self.files.len() == 1 && self.lines_are_events(&raw);
+        let Reader { raw, mut source, warnings, .. } = reader;
+        let start = match sections.first() {
+            Some((_, first)) if first.version > 1 => first.range.start,
+            Some(_) | None => 0,
+        };
+        source.header_lines = memchr_iter(b'\n', &self.text[..start]).count() as u64;
+        let lines_are_events = self.files.len() == 1 && self.lines_are_events(&raw, start);
         let history = History::new(raw.events).map_err(|(position, problem)| {
             let location = self.location(raw.origins[position].offset);
             ReadError::Inconsistent { location, problem }
@@ -286,13 +161,32 @@ impl Input {
             history: history.ordered_by(order_by).with_source(source),
             warnings: warnings.into_iter().map(warning).collect(),
             format,
+            version: sections.iter().map(|(_, section)| section.version).min().unwrap_or(1),
         };
         Ok((report, raw.origins))
     }
 
-    fn lines_are_events(&self, raw: &RawEvents) -> bool {
-        let starts =
-            std::iter::once(0).chain(memchr_iter(b'\n', &self.text).map(|newline| newline + 1));
+    /// Returns the sections of `part`, each with the position of its file.
+    fn sections_of(&self, part: u32) -> Vec<(usize, &Section)> {
+        let mut sections = Vec::new();
+        for (position, file) in self.files.iter().enumerate() {
+            let of_part = file.sections.iter().filter(|section| section.part == part);
+            sections.extend(of_part.map(|section| (position, section)));
+        }
+        let last = sections.last().copied();
+        // A client that did nothing says nothing about the format of the others.
+        sections.retain(|(_, section)| !section.is_blank(&self.text));
+        if sections.is_empty() {
+            sections.extend(last);
+        }
+        sections
+    }
+
+    /// Returns whether the lines from the offset `start` are the events, in the order of their
+    /// indices.
+    fn lines_are_events(&self, raw: &RawEvents, start: usize) -> bool {
+        let newlines = memchr_iter(b'\n', &self.text[start..]);
+        let starts = std::iter::once(start).chain(newlines.map(|newline| start + newline + 1));
         let mut lines = (0..).zip(starts);
         raw.events
             .iter()
@@ -314,21 +208,6 @@ impl Input {
         }
         ReadError::Malformed { location: self.location(error.offset), message: error.message }
     }
-
-    /// Returns the position of a byte of the text.
-    #[must_use]
-    pub fn location(&self, offset: usize) -> Location {
-        let (file, range) = self.file_with(offset);
-        let before = &self.text[range.start..offset.min(range.end)];
-        let line = &before[memrchr(b'\n', before).map_or(0, |newline| newline + 1)..];
-        let characters = line.iter().filter(|byte| **byte & 0xc0 != 0x80).count();
-        Location {
-            file,
-            line: memchr_iter(b'\n', before).count() as u64 + 1,
-            column: characters as u64 + 1,
-            offset,
-        }
-    }
 }
 
 fn has_details(event: &Event) -> bool {
@@ -345,8 +224,10 @@ pub(crate) struct Reader<'a> {
     /// Whether Labrys wrote the events, so that their functions and results need no interpretation.
     pub(crate) is_verbatim: bool,
     pub(crate) used: &'a Used,
-    /// The offset of each file that was opened.
+    /// The offset of each file.
     files: Vec<usize>,
+    /// The position of the open file among those.
+    file: usize,
     /// The number of records that were whole operations. Each is two events in `raw`.
     operations: usize,
     /// Times that are not integers, by position in `raw`.
@@ -374,6 +255,7 @@ impl<'a> Reader<'a> {
             is_verbatim: false,
             used,
             files: Vec::new(),
+            file: 0,
             operations: 0,
             fractions: Vec::new(),
             unknown: None,
@@ -386,12 +268,11 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Selects the history within a file, skipping leading comments and an object around the
-    /// records.
-    fn open(&mut self, file: Range<usize>) {
-        let start = file.start + start_of_content(&self.text[file.clone()]);
-        self.range = start..file.end;
-        self.files.push(file.start);
+    /// Selects the history within a section of a file, skipping an object around the records.
+    fn open(&mut self, file: usize, section: Range<usize>) {
+        let start = section.start;
+        self.file = file;
+        self.range = section;
         let Some(wrapper) = wrapper(&self.text[self.range.clone()], self.options) else { return };
         self.range = start + wrapper.records.start..start + wrapper.records.end;
         for (name, json) in wrapper.fields {
@@ -432,7 +313,7 @@ impl<'a> Reader<'a> {
         }
         self.source.lacks_clients |=
             foreign.process.is_none() && foreign.kind != Some(EventKind::Info);
-        foreign.process.get_or_insert(Process::Client(self.files.len() as u64 - 1));
+        foreign.process.get_or_insert(Process::Client(self.file as u64));
         let may_be_too_deep = foreign.may_be_too_deep;
         let recorded = foreign.recorded;
         let event = foreign.event().map_err(|message| Diagnostic::new(offset, message))?;

@@ -61,6 +61,32 @@ pub enum ReadError {
         limit_bytes.div_ceil(1 << 20)
     )]
     TooLarge { file: PathBuf, limit_bytes: usize },
+    /// A later version of Labrys has written the file.
+    #[error(
+        "{}: the history has version {version}, and this Labrys reads only up to version {}. \
+         Upgrade Labrys",
+        file.display(),
+        crate::VERSION
+    )]
+    NewerVersion { file: PathBuf, version: u32 },
+    /// Several recorders have written the file, and none was chosen.
+    #[error(
+        "{}: {} recorders have each written a part of this file. Choose one, as in --part {}",
+        file.display(),
+        parts.len(),
+        parts[0]
+    )]
+    SeveralParts { file: PathBuf, parts: Vec<u32> },
+    /// Files with different numbers of parts were joined or concatenated.
+    #[error(
+        "{}: the joined files have different numbers of parts, so it is unknown which were \
+         recorded together. Use one recorder in each process, or choose a number with --part",
+        file.display()
+    )]
+    UnmatchedParts { file: PathBuf },
+    /// The file lacks the part that was chosen.
+    #[error("{}: there is no part {part}. Remove --part to check all", file.display())]
+    NoSuchPart { file: PathBuf, part: u32 },
     /// The content violates its format.
     #[error("{location}: {message}")]
     Malformed { location: Location, message: String },

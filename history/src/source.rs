@@ -8,6 +8,8 @@ use crate::{Event, Format, History, Notation, OrderBy, Text, Value};
 pub struct Source {
     /// The format of the file.
     pub format: Option<Format>,
+    /// The number of lines before the first event: its header, and any earlier parts of the file.
+    pub header_lines: u64,
     /// The initial value, if the file states it.
     pub initial: Option<Value>,
     /// Number of events without a time. Their position is used instead.

@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/big"
 	"os"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"sort"
@@ -29,9 +30,12 @@ type History struct {
 	hasNamedProcesses bool
 }
 
-// Create starts a history in a new file.
+const header = `{"labrys-history":2}` + "\n"
+
+// Create starts a history in a file. The first one of a process replaces the file. Each further one adds a separate part, which is a
+// history by itself.
 func Create(path string) (*History, error) {
-	file, err := os.Create(path)
+	file, err := openPart(path)
 	if err != nil {
 		return nil, err
 	}
@@ -41,9 +45,81 @@ func Create(path string) (*History, error) {
 		if err != nil {
 			return nil, err
 		}
+		if _, err := second.WriteString(header); err != nil {
+			return nil, err
+		}
 		return &History{file: io.MultiWriter(file, second), start: time.Now()}, nil
 	}
 	return &History{file: file, start: time.Now()}, nil
+}
+
+// fileParts is what the recorders of one file share.
+type fileParts struct {
+	count   int
+	current int // The part that the last header of the file has announced.
+}
+
+var (
+	partsMutex  sync.Mutex // Guards partsOfPath and its values.
+	partsOfPath = map[string]*fileParts{}
+)
+
+// filePart writes whole lines to one part of a file.
+type filePart struct {
+	file   *os.File
+	parts  *fileParts
+	number int
+}
+
+func openPart(path string) (*filePart, error) {
+	partsMutex.Lock()
+	defer partsMutex.Unlock()
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o666)
+	if err != nil {
+		return nil, err
+	}
+	status, err := file.Stat()
+	if err != nil {
+		return nil, err
+	}
+	if path, err = filepath.Abs(path); err != nil {
+		return nil, err
+	}
+	// A pipe behind /dev/stdout has no real path.
+	if realPath, err := filepath.EvalSymlinks(path); err == nil {
+		path = realPath
+	}
+	isFile := status.Mode().IsRegular()
+	// If the test has removed or emptied the file, nothing is left to keep.
+	if partsOfPath[path] == nil || isFile && status.Size() == 0 {
+		if err := os.WriteFile(path, []byte(header), 0o666); err != nil {
+			return nil, err
+		}
+		partsOfPath[path] = &fileParts{current: 1}
+	}
+	parts := partsOfPath[path]
+	parts.count++
+	part := &filePart{file: file, parts: parts, number: parts.count}
+	return part, part.announce()
+}
+
+// announce writes the part's header, unless the file ends in this part. The caller holds partsMutex.
+func (part *filePart) announce() error {
+	if part.parts.current == part.number {
+		return nil
+	}
+	part.parts.current = part.number
+	_, err := fmt.Fprintf(part.file, `{"labrys-history":2,"part":%d}`+"\n", part.number)
+	return err
+}
+
+func (part *filePart) Write(line []byte) (int, error) {
+	partsMutex.Lock()
+	defer partsMutex.Unlock()
+	if err := part.announce(); err != nil {
+		return 0, err
+	}
+	return part.file.Write(line)
 }
 
 // Fields are the extra fields of an invocation. The field "process" names the client; by default, Labrys assigns numbers.

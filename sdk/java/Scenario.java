@@ -36,6 +36,18 @@ public final class Scenario {
         for (Object process : List.of("alice", 7, "alice")) named.operation("read", null, null, Map.of("process", process)).close();
     }
 
+    /** Only the second of these parts has a stale read. The first recorder outlives the others. */
+    static void parts() throws IOException {
+        History first = new History("parts.jsonl");
+        History second = new History("./parts.jsonl");
+        new History("parts.jsonl");
+        first.operation("write", "x", 1).ok(1);
+        second.operation("write", "x", 2).ok(2);
+        second.operation("write", "x", 3).ok(3);
+        second.operation("read", "x", null).ok(2);
+        first.operation("read", "x", null).ok(1);
+    }
+
     /** Runs body during a read, and catches the refusal as a careless test would. */
     static void refused(String name, BiConsumer<History, History.Operation> body) throws IOException {
         History history = new History("refused-" + name + ".jsonl");
@@ -49,6 +61,7 @@ public final class Scenario {
 
     public static void main(String[] arguments) throws IOException {
         scenario();
+        parts();
         Object[] cycle = {null};
         cycle[0] = cycle;
         Map<String, Object> values = Map.of("bytes", List.of(new byte[] {'1'}), "broken-text", "\ud800", "opaque", new Object(), "cycle", cycle);

@@ -7,22 +7,44 @@ const RESERVED = ["index", "time_ns", "process", "kind", "f", "key", "value", "e
 const COUNTER_UPDATE = /^(add|incr|increment|decr|decrement)$/i;
 const MAX_DEPTH = 100;
 const HALF_OF_A_PAIR = /\p{Surrogate}/gu;
+const HEADER = '{"labrys-history":2}\n';
 
-// Records operations to a new file. Events are written unbuffered, so a process crash loses none.
+// For each file, the `count` of its parts, and the `current` one that its last header has announced. Test runners such as Jest load this
+// module again for each test file, with new globals, but all of those share `fs`.
+const partsOfPath = (fs[Symbol.for("labrys.parts")] ??= new Map());
+
+// Records operations to a file. Events are written unbuffered, so a process crash loses none.
+//
+// The first recorder of a process replaces the file. Each further one adds a separate part, which is a history by itself.
 //
 // What cannot be recorded throws a TypeError. It also marks the file as incomplete, in case the test catches that error.
 class History {
-  #paths;
+  #path;
+  #copy;
+  #parts;
+  #part;
   #free = []; // Idle process IDs.
   #processes = 0;
   #hasNamedProcesses = false;
 
   constructor(path) {
-    fs.writeFileSync(path, "");
-    this.#paths = [fs.realpathSync(path)];
+    fs.appendFileSync(path, "");
+    this.#path = fs.realpathSync(path);
+    const status = fs.statSync(path);
+    // If the test has removed or emptied the file, nothing is left to keep.
+    if (!partsOfPath.has(this.#path) || (status.isFile() && status.size === 0)) {
+      fs.writeFileSync(path, HEADER);
+      partsOfPath.set(this.#path, { count: 0, current: 1 });
+    }
+    this.#parts = partsOfPath.get(this.#path);
+    this.#part = ++this.#parts.count;
+    this.#append("");
     // If Labrys runs this test, it checks the copy.
     const directory = process.env.LABRYS_HISTORIES;
-    if (directory) this.#paths.push(`${directory}/history-${require("node:crypto").randomUUID()}.jsonl`);
+    if (directory) {
+      this.#copy = `${directory}/history-${require("node:crypto").randomUUID()}.jsonl`;
+      fs.writeFileSync(this.#copy, HEADER);
+    }
   }
 
   // Runs `body` as one operation, and returns what it returns. If `body` throws, the outcome is unknown.
@@ -80,7 +102,15 @@ class History {
 
   #write(members) {
     const line = `{"time_ns":${Math.round(performance.now() * 1e6)},${members}}\n`;
-    for (const path of this.#paths) fs.appendFileSync(path, line);
+    this.#append(line);
+    if (this.#copy) fs.appendFileSync(this.#copy, line);
+  }
+
+  // Adds `line` to this recorder's part.
+  #append(line) {
+    const header = this.#parts.current === this.#part ? "" : `{"labrys-history":2,"part":${this.#part}}\n`;
+    fs.appendFileSync(this.#path, header + line);
+    this.#parts.current = this.#part;
   }
 
   #checked(f, action) {

@@ -27,6 +27,19 @@ async function scenario() {
   for (const process of ["alice", 7, "alice"]) await named.operation("read", { process }, (op) => op.unknown());
 }
 
+// Only the second of these parts has a stale read. The first recorder outlives the others.
+async function parts() {
+  const first = new History("parts.jsonl");
+  delete require.cache[require.resolve("./labrys.cjs")]; // As between two test files of Jest.
+  const second = new (require("./labrys.cjs").History)("./parts.jsonl");
+  new History("parts.jsonl");
+  await first.operation("write", { key: "x", value: 1 }, () => {});
+  await second.operation("write", { key: "x", value: 2 }, () => {});
+  await second.operation("write", { key: "x", value: 3 }, () => {});
+  await second.operation("read", { key: "x" }, () => 2);
+  await first.operation("read", { key: "x" }, () => 1);
+}
+
 // Runs `body` in a read, and catches the refusal as a careless test would.
 function refused(name, body) {
   const history = new History(`refused-${name}.jsonl`);
@@ -58,4 +71,4 @@ async function refusals() {
   });
 }
 
-scenario().then(refusals);
+scenario().then(parts).then(refusals);

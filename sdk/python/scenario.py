@@ -70,3 +70,9 @@ with refused("misspelt-attribute") as (_, op):
 with refused("result-of-a-failure") as (_, op):
     op.result = 1
     op.fail()
+
+# Only the second of these parts has a stale read. The first recorder outlives the others.
+first, second, unused = History("parts.jsonl"), History("./parts.jsonl"), History("parts.jsonl")
+for history, f, value in (first, "write", 1), (second, "write", 2), (second, "write", 3), (second, "read", 2), (first, "read", 1):
+    with history.operation(f, "x", value if f == "write" else None) as op:
+        op.result = value

@@ -77,6 +77,14 @@ class Recorded(unittest.TestCase):
         self.use(Register(is_stale=True))
         self.assert_exit_code(1)
 
+    def test_check_judges_only_the_part_of_its_recorder(self) -> None:
+        self.use(Register(is_stale=True))
+        first, self.history = self.history, History(self.path)
+        self.use(Register(is_stale=False))
+        self.assertEqual([validity(history, None) for history in (first, self.history, self.path)], ["invalid", "valid", "invalid"])
+        os.remove(self.path)
+        self.assertEqual(History(self.path).part, 1)
+
     def test_a_failed_write_must_not_be_visible(self):
         with self.history.operation("write", "x", 1) as op:
             op.fail()

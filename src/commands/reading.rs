@@ -23,6 +23,10 @@ pub struct Reading {
     /// two orders give different verdicts, the result is unknown [default: check both ways]
     #[arg(long, value_name = "record|time", value_parser = order, hide_short_help = true)]
     order_by: Option<OrderBy>,
+    /// Read only this part of a file to which several recorders of one process have written,
+    /// counting from 1 [default: check each part]
+    #[arg(long, value_name = "NUMBER", hide_short_help = true)]
+    part: Option<u32>,
     /// Read the file's field NAME as a standard field or a model's, e.g. request.k=key or
     /// t0=start_ms; repeatable
     #[arg(long, value_name = "NAME=FIELD", value_parser = field, hide_short_help = true)]
@@ -52,6 +56,7 @@ impl Reading {
     pub fn apply(&self, options: &mut ReadOptions) {
         options.independent = self.independent.or(options.independent);
         options.order_by = self.order_by.or(options.order_by);
+        options.part = self.part.or(options.part);
         options.fields.extend(self.field.iter().cloned());
         options.ignore_fields.extend(self.ignore_field.iter().cloned());
         options.functions.extend(self.function.iter().cloned());

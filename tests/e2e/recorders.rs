@@ -10,7 +10,7 @@ use std::process::Command;
 
 use labrys_prerequisites::requires;
 
-use crate::common::{USAGE, finish, path_with_labrys, root};
+use crate::common::{INVALID, USAGE, finish, path_with_labrys, root};
 
 /// The lines of `scenario.jsonl` and `named.jsonl`, without their times.
 const SCENARIO: &str = include_str!("../../sdk/scenario.txt");
@@ -46,10 +46,18 @@ fn run(directory: &Path, line: &str) {
 fn records_the_scenario(line: &str, also_refused: &[&str]) {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
+    fs::write(directory.join("parts.jsonl"), "what an earlier process has recorded\n").unwrap();
     run(directory, line);
+    let checked = crate::common::run(directory, "check parts.jsonl --initial nil");
+    checked.expect_code(INVALID).expect_words(&[
+        "part 1: valid (2 operations)",
+        "part 2: INVALID (3 operations)",
+        "1 valid, 1 invalid, 0 unknown, 0 not checked",
+    ]);
     let files = ["scenario.jsonl", "named.jsonl"]
         .map(|name| fs::read_to_string(directory.join(name)).unwrap());
-    let lines = files.iter().flat_map(|file| file.lines());
+    assert!(files.iter().all(|file| file.lines().next() == Some(labrys_history::HEADER)));
+    let lines = files.iter().flat_map(|file| file.lines().skip(1));
     let without_times: Vec<&str> = lines.map(|line| line.split_once(',').unwrap().1).collect();
     assert_eq!(without_times, SCENARIO.lines().collect::<Vec<_>>());
     crate::common::run(directory, "convert scenario.jsonl copy.jsonl --ignore-field *")

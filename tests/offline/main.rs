@@ -5,5 +5,6 @@ mod common;
 
 mod check;
 mod convert;
+mod parts;
 #[cfg(target_os = "linux")]
 mod unknown_keys;

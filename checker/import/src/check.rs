@@ -9,14 +9,14 @@ use anyhow::{Result, anyhow};
 use labrys_checker::transactions::Counterexample;
 use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_checker::{Budget, CheckSpec, Checker, Context, Isolation, Question};
-use labrys_history::{ReadReport, Remedy};
+use labrys_history::{ReadError, ReadReport, Remedy};
 use labrys_sanitize::text;
 
 use crate::arguments::{command, files_argument, name_of, quoted};
 use crate::error::{Error, usage};
 use crate::files::{Found, FromRun, Origin};
 use crate::parts::possible_parts;
-use crate::read::{budget, read};
+use crate::read::{Refused, budget, read};
 use crate::refusal;
 
 /// The limits for checking a history at other levels. They are small, because the result is only a
@@ -49,22 +49,28 @@ pub struct Checked {
     pub verdict: Verdict,
 }
 
+/// What the files of a history turn out to hold.
+pub enum Content {
+    /// One history, which was checked.
+    Checked(Box<Checked>),
+    /// Several parts, each of which is a history that remains to be checked.
+    Parts(Vec<Found>),
+}
+
 impl Check<'_> {
     /// Reads and checks a history. `on_read` is called between the two.
     ///
     /// # Errors
     /// A usage error if the history is refused, and an [undecided](Error::Undecided) one if it
     /// exceeds a limit.
-    pub fn history(&self, found: &Found, on_read: impl FnOnce(&ReadReport)) -> Result<Checked> {
+    pub fn history(&self, found: &Found, on_read: impl FnOnce(&ReadReport)) -> Result<Content> {
         let mut spec = (self.spec)(found.stored_spec().map_err(usage)?);
+        spec.read.part = found.part().or(spec.read.part);
         let started = Instant::now();
-        let mut read = read(found, &spec)?.map_err(|refused| {
-            let (message, ignored) = refusal::of_reader(&refused, found, &spec);
-            if !ignored.is_empty() {
-                self.unknown_fields.borrow_mut().push(ignored);
-            }
-            usage(anyhow!(message))
-        })?;
+        let mut read = match read(found, &spec)? {
+            Ok(read) => read,
+            Err(refused) => return self.parts_or_refusal(&refused, found, &spec),
+        };
         on_read(&read);
 
         let paths = &found.names;
@@ -95,7 +101,27 @@ impl Check<'_> {
         verdict.assumptions.extend(from_run.assumptions);
         let _notation = read.history.notation().enter();
         verdict.set_files(&files_argument(paths));
-        Ok(Checked { read, verdict })
+        Ok(Content::Checked(Box::new(Checked { read, verdict })))
+    }
+
+    fn parts_or_refusal(
+        &self,
+        refused: &Refused,
+        found: &Found,
+        spec: &CheckSpec,
+    ) -> Result<Content> {
+        if let ReadError::SeveralParts { parts, .. } = &refused.error {
+            let part = |number: &u32| Found {
+                part: Some((*number, Arc::clone(&refused.input))),
+                ..found.clone()
+            };
+            return Ok(Content::Parts(parts.iter().map(part).collect()));
+        }
+        let (message, ignored) = refusal::of_reader(refused, found, spec);
+        if !ignored.is_empty() {
+            self.unknown_fields.borrow_mut().push(ignored);
+        }
+        Err(usage(anyhow!(message)))
     }
 
     /// Fails if some of the files could be the parts of one history.

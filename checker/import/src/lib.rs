@@ -17,7 +17,7 @@ mod read;
 mod refusal;
 
 pub use arguments::{command, files_argument, has_levels, name_of};
-pub use check::{Check, Checked};
+pub use check::{Check, Checked, Content};
 pub use error::Error;
 pub use files::{Found, Histories, StoredRun, find};
 pub use infer::{check, check_with, detect, notes, require_parts};

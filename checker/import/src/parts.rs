@@ -40,7 +40,10 @@ fn may_be_part(found: &Found, spec: &CheckSpec) -> Option<bool> {
     match read(found, spec).ok()? {
         Ok(report) => Some(!is_whole_test(&report.history, report.format)),
         // A rotated log can begin with a completion.
-        Err(refused) => matches!(refused.error, ReadError::Inconsistent { .. }).then_some(true),
+        Err(refused) => {
+            matches!(refused.error, ReadError::Inconsistent { .. } | ReadError::SeveralParts { .. })
+                .then_some(true)
+        }
     }
 }
 

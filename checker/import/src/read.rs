@@ -1,6 +1,6 @@
 //! Reads a history within the limits of its check.
 
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
@@ -37,7 +37,7 @@ pub fn memory_limit_bytes(spec: &CheckSpec) -> usize {
 /// A file that was loaded, but is no history.
 pub struct Refused {
     pub error: ReadError,
-    pub input: Input,
+    pub input: Arc<Input>,
 }
 
 /// Reads a history within the limits of `spec`. Exceeding a limit gives the exit code of an unknown
@@ -48,10 +48,12 @@ pub fn read(found: &Found, spec: &CheckSpec) -> Result<Result<ReadReport, Box<Re
     let (sender, receiver) = mpsc::channel();
     let paths = &found.names;
     let files = found.files.clone();
+    let loaded = found.part.as_ref().map(|(_, input)| Arc::clone(input));
     // The parsers recurse, and are tested with the 8 MiB stack of a main thread.
     std::thread::Builder::new().stack_size(8 << 20).spawn(move || {
+        let input = loaded.map_or_else(|| Input::load(&files, &options).map(Arc::new), Ok);
         let _ =
-            sender.send(Input::load(&files, &options).map(|input| {
+            sender.send(input.map(|input| {
                 input.read(&options).map_err(|error| Box::new(Refused { error, input }))
             }));
     })?;

@@ -9,7 +9,7 @@ use labrys_history::{History, Input, ReadError, ReadOptions, Remedy, Text, argum
 use labrys_sanitize::text;
 use serde_json::value::RawValue;
 
-use crate::arguments::{command, files_argument, name_of, quoted};
+use crate::arguments::{command, files_argument, quoted};
 use crate::files::{Found, Origin};
 use crate::infer::{detect, require_parts};
 use crate::outline::{Layout, Outline, shortened};
@@ -58,9 +58,13 @@ pub fn of_reader(refused: &Refused, found: &Found, spec: &CheckSpec) -> (String,
         {
             with_filter(Some(location.offset))
         }
-        ReadError::Io { .. } | ReadError::TooLarge { .. } | ReadError::Malformed { .. } => {
-            String::new()
-        }
+        ReadError::Io { .. }
+        | ReadError::TooLarge { .. }
+        | ReadError::Malformed { .. }
+        | ReadError::NewerVersion { .. }
+        | ReadError::SeveralParts { .. }
+        | ReadError::UnmatchedParts { .. }
+        | ReadError::NoSuchPart { .. } => String::new(),
         ReadError::UnknownFormat { .. } => with_filter(None),
         ReadError::Record { location, remedy: Some(remedy), .. } => {
             let trial = Trial::of(vec![remedy.clone()], input, spec);
@@ -253,7 +257,7 @@ fn model_advice(
 /// Returns the message for a history that cannot be checked. Its text was freed before the check,
 /// so this loads it again if it can.
 pub fn of_checker(error: &CheckError, found: &Found, spec: &CheckSpec) -> String {
-    let mut message = format!("{}: {error}", name_of(&found.names));
+    let mut message = format!("{}: {error}", found.name());
     let (offset, event, remedies) = match error {
         CheckError::Record { offset, event, remedies, .. } => (*offset, *event, &remedies[..]),
         CheckError::Model(

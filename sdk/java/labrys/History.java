@@ -12,6 +12,7 @@ import java.nio.charset.StandardCharsets;
 import java.util.ArrayDeque;
 import java.util.Collection;
 import java.util.Comparator;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -31,8 +32,19 @@ public final class History {
         Set.of(Boolean.class, Byte.class, Short.class, Integer.class, Long.class, BigInteger.class);
     private static final Pattern COUNTER_UPDATE = Pattern.compile("(?i)add|incr|increment|decr|decrement");
     private static final int MAX_DEPTH = 100;
+    private static final byte[] HEADER = "{\"labrys-history\":2}\n".getBytes(StandardCharsets.UTF_8);
+    private static final Map<String, Parts> PARTS_OF_PATH = new HashMap<>();
+
+    /** What the recorders of one file share. */
+    private static final class Parts {
+        int count;
+        /** The part that the last header of the file has announced. */
+        int current = 1;
+    }
 
     private final FileOutputStream file;
+    private final Parts parts;
+    private final int part;
     /** If Labrys runs this test, the copy that it checks; otherwise null. */
     private final FileOutputStream copy;
     private final long start = System.nanoTime();
@@ -41,11 +53,25 @@ public final class History {
     private int processes;
     private boolean hasNamedProcesses;
 
-    /** Starts a history in a new file. */
+    /** The first history of a process replaces the file. Each further one adds a separate part, which is a history by itself. */
     public History(String path) throws IOException {
-        file = new FileOutputStream(path);
+        file = new FileOutputStream(path, true);
+        File real = new File(path).getCanonicalFile();
+        synchronized (PARTS_OF_PATH) {
+            // If the test has removed or emptied the file, nothing is left to keep.
+            if (!PARTS_OF_PATH.containsKey(real.getPath()) || real.isFile() && real.length() == 0) {
+                try (FileOutputStream replaced = new FileOutputStream(path)) {
+                    replaced.write(HEADER);
+                }
+                PARTS_OF_PATH.put(real.getPath(), new Parts());
+            }
+            parts = PARTS_OF_PATH.get(real.getPath());
+            part = ++parts.count;
+        }
+        append(new byte[0]);
         String directory = System.getenv("LABRYS_HISTORIES");
         copy = directory == null ? null : new FileOutputStream(File.createTempFile("history-", ".jsonl", new File(directory)));
+        if (copy != null) copy.write(HEADER);
     }
 
     /** Records the invocation of f. Pass a null key if there is only one object, and a null value if there is no argument. */
@@ -158,10 +184,19 @@ public final class History {
     private void write(String members) {
         try {
             byte[] line = ("{\"time_ns\":" + (System.nanoTime() - start) + "," + members + "}\n").getBytes(StandardCharsets.UTF_8);
-            file.write(line);
+            append(line);
             if (copy != null) copy.write(line);
         } catch (IOException error) {
             throw new UncheckedIOException(error);
+        }
+    }
+
+    /** Adds a line to this recorder's part. */
+    private void append(byte[] line) throws IOException {
+        synchronized (parts) {
+            if (parts.current != part) file.write(("{\"labrys-history\":2,\"part\":" + part + "}\n").getBytes(StandardCharsets.UTF_8));
+            parts.current = part;
+            file.write(line);
         }
     }
 

@@ -45,7 +45,7 @@ def check(history: History | str | os.PathLike[str] | Iterable[Op | dict[str, An
     """Checks a history, and returns the verdict. Unless it is valid, its text is printed, and pytest shows that with the failed test.
 
     `history` is a recorded history, a path, a list of `Op`s, or a list of dicts in the `json` format of docs/formats.md. `Op`s without
-    times run one after another.
+    times run one after another. Of a recorded history, only its own part of the file is checked. Of a path, the worst part counts.
 
     `model` is the name of a built-in model, the path of a file, or a module, class or object with the definitions of docs/models.md. By
     default, a built-in model is detected from the operations.
@@ -60,6 +60,8 @@ def check(history: History | str | os.PathLike[str] | Iterable[Op | dict[str, An
     with tempfile.TemporaryDirectory(prefix="labrys-", dir=parent) as directory, contextlib.ExitStack() as stack:
         if isinstance(history, (History, str, os.PathLike)):
             path = history.path if isinstance(history, History) else os.path.abspath(history)
+            if isinstance(history, History) and history._parts.count > 1:
+                options = {"part": history.part, **options}
         else:
             path = os.path.join(directory, "history")
             options = {**_write(list(history), path), **options}
@@ -77,11 +79,12 @@ def check(history: History | str | os.PathLike[str] | Iterable[Op | dict[str, An
         if code not in (0, 1, 2):
             raise Error(text + (server.where() if server else ""))
     rows = json.loads(output)
-    if len(rows) != 1:
+    if len({row["file"] for row in rows}) != 1:
         raise Error(f"{path} has several histories. Check them one by one")
-    if "verdict" not in rows[0]:
+    if any("verdict" not in row for row in rows):
         raise Error(text)
-    verdict = Verdict(rows[0]["verdict"], text)
+    worst = max((row["verdict"] for row in rows), key=lambda details: ["valid", "unknown", "invalid"].index(details["validity"]))
+    verdict = Verdict(worst, text)
     if not verdict:
         print(verdict)
     return verdict

@@ -17,6 +17,7 @@ _RESERVED = frozenset("index time_ns process kind f key value error".split())
 _COUNTER_UPDATES = ("add", "increment", "incr", "decrement", "decr")
 _MAX_DEPTH = 100
 _UNSET: Any = object()
+_HEADER = b'{"labrys-history":2}\n'
 
 
 def encode(value: Any, depth: int = 0) -> str:
@@ -50,20 +51,49 @@ def encode_fields(fields: dict[str, Any]) -> str:
     return "".join(f",{encode(name)}:{encode(fields[name])}" for name in sorted(fields))
 
 
+class _Parts:
+    """What the recorders of one file share. Each writes a part of its own, which is a history by itself."""
+
+    of_path: dict[str, _Parts] = {}
+    of_path_lock = threading.Lock()
+
+    def __init__(self) -> None:
+        self.lock = threading.RLock()  # Keeps lines in event order.
+        self.count = 0
+        self.current = 1  # The part that the last header of the file has announced.
+
+
 class History:
-    """Records operations to a new file. Events are written at once, so a process crash loses none.
+    """Records operations to a file. Events are written at once, so a process crash loses none.
+
+    The first recorder of a process replaces the file. Each further one adds a separate part, whose number is `part`.
 
     What cannot be recorded raises `TypeError`. It also marks the file as incomplete, in case the test catches that exception.
     """
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self.path = os.path.abspath(path)
-        self._files = [open(path, "wb")]
+        self._files = [open(path, "ab")]
+        with _Parts.of_path_lock:
+            real_path = os.path.realpath(path)
+            # If the test has removed or emptied the file, nothing is left to keep.
+            if real_path not in _Parts.of_path or os.path.isfile(path) and os.path.getsize(path) == 0:
+                _Parts.of_path[real_path] = _Parts()
+                if os.path.isfile(path):
+                    self._files[0].truncate(0)
+                self._files[0].write(_HEADER)
+                self._files[0].flush()
+            self._parts = _Parts.of_path[real_path]
+            self._lock = self._parts.lock
+            self._parts.count += 1
+            self.part = self._parts.count
+        with self._lock:
+            self._append(b"")
         if "LABRYS_HISTORIES" in os.environ:  # Labrys runs this test, and checks the copy.
             self._files.append(open(os.path.join(os.environ["LABRYS_HISTORIES"], f"history-{os.urandom(6).hex()}.jsonl"), "xb"))
+            self._files[1].write(_HEADER)
         for file in self._files:
             weakref.finalize(self, file.close)
-        self._lock = threading.RLock()
         self._start = time.monotonic_ns()
         self._processes = 0
         self._has_named_processes = False
@@ -87,11 +117,17 @@ class History:
             return self._thread.free.pop() if named is None else named
 
     def _write(self, members: str) -> None:
-        with self._lock:  # Keeps lines in event order.
-            line = f'{{"time_ns":{time.monotonic_ns() - self._start},{members}}}\n'.encode()
-            for file in self._files:
-                file.write(line)
-                file.flush()
+        with self._lock:
+            self._append(f'{{"time_ns":{time.monotonic_ns() - self._start},{members}}}\n'.encode())
+
+    def _append(self, line: bytes) -> None:
+        """Adds `line` to this recorder's part. The caller holds the lock."""
+        if self._parts.current != self.part:
+            self._files[0].write(b'{"labrys-history":2,"part":%d}\n' % self.part)
+            self._parts.current = self.part
+        for file in self._files:
+            file.write(line)
+            file.flush()
 
 
 class _Thread(threading.local):

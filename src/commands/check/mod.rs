@@ -3,6 +3,7 @@
 mod options;
 
 use std::cell::RefCell;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -15,7 +16,7 @@ use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_config::error::ErrorKind;
 use labrys_config::files::write_file;
 use labrys_import::{
-    Check, Checked, Found, command, files_argument, find, memory_limit_bytes, name_of,
+    Check, Checked, Content, Found, command, files_argument, find, memory_limit_bytes, name_of,
 };
 use labrys_reports::ci::Suite;
 use labrys_reports::{
@@ -27,7 +28,7 @@ use serde::Serialize;
 
 use crate::exit::{self, Failure, Outcome};
 use crate::output::print_json;
-use crate::pipeline::Pipeline;
+use crate::pipeline::{Pipeline, after_writing};
 pub use options::Arguments;
 use options::Files;
 
@@ -37,6 +38,9 @@ use options::Files;
 pub(crate) struct Row {
     /// The path of the history.
     file: String,
+    /// Its number, if the file has several parts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    part: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     verdict: Option<Verdict>,
     /// Why the history could not be checked.
@@ -112,8 +116,8 @@ fn check_all(found: &[Found], arguments: &Arguments, pipeline: &mut Pipeline<'_>
         check.refuse_possible_parts(found).map_err(Failure::of)?;
     }
     let is_alone = histories.len() == 1;
-    let row_of = |found| check_and_show(&check, found, is_alone, arguments, pipeline);
-    let rows: Vec<Row> = histories.iter().map(row_of).collect();
+    let rows_of = |found| check_and_show(&check, found, is_alone, arguments, pipeline);
+    let rows: Vec<Row> = histories.iter().flat_map(rows_of).collect();
     if arguments.json {
         print_json(&rows)?;
     }
@@ -124,12 +128,22 @@ fn check_all(found: &[Found], arguments: &Arguments, pipeline: &mut Pipeline<'_>
         }
     }
     // This comes last, so that the verdicts are printed even if the page cannot be written.
-    if let Some(page) = arguments.counterexamples.as_ref()
-        && rows.iter().any(|row| row.verdict.is_some())
-    {
-        write_counterexamples(page, arguments, &rows)?;
-    }
-    Ok(rows.iter().map(|row| row.code).max_by_key(|code| severity(*code)).unwrap_or(exit::USAGE))
+    let written = match &arguments.counterexamples {
+        Some(page) if rows.iter().any(|row| row.verdict.is_some()) => {
+            write_counterexamples(page, arguments, &rows)
+        }
+        Some(_) | None => Ok(()),
+    };
+    after_writing(written, Ok(worst_code(&rows)))
+}
+
+fn worst_code(rows: &[Row]) -> u8 {
+    let has_violation = rows.iter().any(|row| row.code == exit::of(Validity::Invalid));
+    // The report of another part, which could not be written, must not hide the violation.
+    let hides_violation =
+        |row: &&Row| has_violation && row.verdict.is_some() && row.code == exit::ENVIRONMENT;
+    let codes = rows.iter().filter(|row| !hides_violation(row)).map(|row| row.code);
+    codes.max_by_key(|code| severity(*code)).unwrap_or(exit::USAGE)
 }
 
 /// Ranks exit codes from best to worst: valid, unknown, invalid, and then errors.
@@ -178,17 +192,17 @@ fn with_spinner<T>(name: String, work: impl FnOnce(&ProgressBar) -> T) -> T {
     })
 }
 
-/// Checks one history and prints the result, in one line unless it is alone.
+/// Checks a history, or each of its parts, and prints the result: in one line unless it is alone.
 fn check_and_show(
     check: &Check<'_>,
     found: &Found,
     is_alone: bool,
     arguments: &Arguments,
     pipeline: &mut Pipeline<'_>,
-) -> Row {
+) -> Vec<Row> {
     let started = Instant::now();
     let mut warnings = Vec::new();
-    let checked = with_spinner(name_of(&found.names), |spinner| {
+    let checked = with_spinner(found.name(), |spinner| {
         check.history(found, |read| {
             warnings.extend(read.warnings.iter().map(labrys_sanitize::text::line));
             spinner.set_message(format!(
@@ -200,9 +214,17 @@ fn check_and_show(
     if is_alone {
         warnings.iter().for_each(|warning| warning!("{warning}"));
     }
-    let checked = checked.map_err(Failure::of);
+    let checked = match checked {
+        Ok(Content::Checked(checked)) => Ok(*checked),
+        Ok(Content::Parts(parts)) => {
+            let rows_of = |part| check_and_show(check, part, false, arguments, pipeline);
+            return parts.iter().flat_map(rows_of).collect();
+        }
+        Err(error) => Err(Failure::of(error)),
+    };
     let mut row = Row {
         file: name_of(&found.names),
+        part: found.part(),
         milliseconds: started.elapsed().as_secs_f64() * 1e3,
         warnings,
         ..Row::default()
@@ -213,7 +235,7 @@ fn check_and_show(
         // A large history has millions of small allocations. Nothing needs to wait until they are
         // freed.
         let _ = std::thread::Builder::new().spawn(move || drop(checked.read));
-        shown.map_err(Failure::environment)
+        after_writing(shown, Ok(row.code))
     });
     if let Err(failure) = shown {
         let message = failure.message();
@@ -222,14 +244,15 @@ fn check_and_show(
         if let ErrorKind::Undecided(kind) = ErrorKind::of(&failure.error) {
             row.unknown_kind = Some(kind);
         }
-        pipeline.add(Suite::failed(&row.file, &message));
+        pipeline.add(Suite::failed(&found.name(), &message));
         row.code = failure.code;
         row.error = row.verdict.is_none().then_some(message);
     }
-    row
+    vec![row]
 }
 
-/// Prints a verdict, fills in its row, and writes its report if one was requested.
+/// Prints a verdict, fills in its row, and writes its report if one was requested. Does the rest
+/// even if that fails.
 fn show(
     row: &mut Row,
     found: &Found,
@@ -245,17 +268,24 @@ fn show(
     (row.operations, row.code) = (history.each_operation().len(), exit::of(verdict.validity));
     let run = RunDescription {
         history: if read.lines_are_events { row.file.clone() } else { String::new() },
-        name: row.file.clone(),
+        name: found.name(),
         command: command(&files_argument(paths), &verdict.spec),
         ..RunDescription::default()
     };
     let inputs = Inputs { history, verdict, run: &run };
-    let page =
-        arguments.report.as_ref().map(|directory| report::write(directory, &inputs)).transpose()?;
+    let directory = arguments.report.as_ref().map(|directory| match row.part {
+        Some(number) => directory.join(format!("part-{number}")),
+        None => directory.clone(),
+    });
+    let (page, written) = match directory.map(|directory| report::write(&directory, &inputs)) {
+        Some(Ok(page)) => (Some(page), Ok(())),
+        Some(Err(error)) => (None, Err(error.into())),
+        None => (None, Ok(())),
+    };
     pipeline.add(Suite::of(&inputs, page.as_deref()));
     let word =
         if verdict.validity == Validity::Invalid { "INVALID" } else { verdict.validity.name() };
-    let heading = format!("{}: {word} ({} operations)", row.file, row.operations);
+    let heading = format!("{}: {word} ({} operations)", run.name, row.operations);
     if !is_alone && verdict.validity != Validity::Valid {
         println!("{heading}  {}", summary::sentence(&inputs));
     } else if verdict.validity == Validity::Valid && page.is_none() {
@@ -270,7 +300,8 @@ fn show(
         row.counterexample = counterexample_section(checked, &paths[0]);
     }
     if !is_alone {
-        return Ok(());
+        page.iter().for_each(|page| println!("report  {}", page.display()));
+        return written;
     }
     if verdict.validity == Validity::Valid && page.is_none() {
         print!("{}", scope::text(verdict));
@@ -279,10 +310,10 @@ fn show(
     for note in checked.notes().into_iter().chain(found.note(verdict.validity)) {
         eprintln!("labrys: note: {note}");
     }
-    if verdict.validity == Validity::Invalid && page.is_none() {
+    if verdict.validity == Validity::Invalid && arguments.report.is_none() {
         println!("next    add --report DIR for the timeline and the details");
     }
-    Ok(())
+    written
 }
 
 /// Returns a history's section of the `--counterexamples` page, or `None` if no subset of its
@@ -330,7 +361,11 @@ fn totals(rows: &[Row]) -> String {
     for (label, sentences) in caveats {
         text += &scope::line(label, &sentences.into_iter().collect::<Vec<_>>());
     }
-    if valid < rows.len() {
+    let worst =
+        rows.iter().filter(|row| row.code != 0).min_by_key(|row| Reverse(severity(row.code)));
+    if let Some(number) = worst.and_then(|row| row.part) {
+        text += &format!("next    add --part {number} for the details\n");
+    } else if valid < rows.len() {
         text += "next    check one of them alone for the details\n";
     }
     text

@@ -10,6 +10,7 @@ mod stored_run;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
 use labrys_checker::CheckSpec;
@@ -36,9 +37,12 @@ pub struct Found {
     /// The paths that name it on the command line. There are several only for files that were
     /// joined.
     pub names: Vec<PathBuf>,
-    /// Its parts. A run that ended before it wrote a history has none.
+    /// Its files. A run that ended before it wrote a history has none.
     pub files: Vec<File>,
     pub(crate) origin: Origin,
+    /// Its number, if it is one of several parts of its files, and their text. A pipe cannot be
+    /// read again.
+    pub(crate) part: Option<(u32, Arc<Input>)>,
 }
 
 /// What wrote a history.
@@ -53,7 +57,21 @@ pub enum Origin {
 
 impl Found {
     fn single(file: File, origin: Origin) -> Found {
-        Found { names: vec![file.name.clone()], files: vec![file], origin }
+        Found { names: vec![file.name.clone()], files: vec![file], origin, part: None }
+    }
+
+    /// Returns its number, if it is one of several parts of its files.
+    pub fn part(&self) -> Option<u32> {
+        self.part.as_ref().map(|(number, _)| *number)
+    }
+
+    /// Returns its name in messages.
+    pub fn name(&self) -> String {
+        let name = crate::name_of(&self.names);
+        match self.part() {
+            Some(number) => format!("{name}, part {number}"),
+            None => name,
+        }
     }
 
     /// Returns the history that consists of `parts`, of which there must be at least one.
@@ -62,6 +80,7 @@ impl Found {
             names: parts.iter().flat_map(|part| part.names.clone()).collect(),
             files: parts.iter().flat_map(|part| part.files.clone()).collect(),
             origin: parts[0].origin.clone(),
+            part: None,
         }
     }
 
@@ -264,6 +283,7 @@ impl Histories {
                 names: vec![directory.name.clone()],
                 files: Vec::new(),
                 origin: Origin::Jepsen(run.clone()),
+                part: None,
             });
         }
         Ok(())
@@ -314,6 +334,7 @@ impl Histories {
             names: vec![directory.name.clone()],
             files,
             origin: Origin::EtcdReport,
+            part: None,
         });
         Ok(())
     }
@@ -325,12 +346,21 @@ impl Histories {
         if plain_name(&file.path).starts_with("history") {
             return true;
         }
-        let Ok(input) = Input::load(std::slice::from_ref(file), &options) else { return false };
+        let input = match Input::load(std::slice::from_ref(file), &options) {
+            Ok(input) => input,
+            Err(error) => return matches!(error, ReadError::NewerVersion { .. }),
+        };
         let is_function =
             |word: &str| word == "invoke" || FUNCTIONS.concat().contains(&&*word.to_lowercase());
         match input.read(&options) {
             Ok(read) => read.history.events().iter().any(|event| event.process.is_client()),
-            Err(ReadError::Inconsistent { .. }) => true,
+            Err(
+                ReadError::Inconsistent { .. }
+                | ReadError::NewerVersion { .. }
+                | ReadError::SeveralParts { .. }
+                | ReadError::UnmatchedParts { .. }
+                | ReadError::NoSuchPart { .. },
+            ) => true,
             Err(ReadError::Record { .. } | ReadError::UnknownFields { .. }) => {
                 crate::outline::Outline::of(input.text())
                     .is_none_or(|outline| outline.words().any(is_function))

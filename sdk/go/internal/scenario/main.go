@@ -51,6 +51,17 @@ func scenario() {
 	}
 }
 
+// Only the second of these parts has a stale read. The first recorder outlives the others.
+func parts() {
+	first, second := create("parts"), create("./parts")
+	create("parts")
+	first.Begin("write", "x", 1).Ok(1)
+	second.Begin("write", "x", 2).Ok(2)
+	second.Begin("write", "x", 3).Ok(3)
+	second.Begin("read", "x", nil).Ok(2)
+	first.Begin("read", "x", nil).Ok(1)
+}
+
 // refused runs body during a read, and recovers from the refusal as a careless test would.
 func refused(name string, body func(*labrys.History, *labrys.Pending)) {
 	defer func() {
@@ -64,6 +75,7 @@ func refused(name string, body func(*labrys.History, *labrys.Pending)) {
 
 func main() {
 	scenario()
+	parts()
 	cycle := []any{nil}
 	cycle[0] = cycle
 	opaque := struct{ Shown, hidden int }{1, 2}

@@ -407,10 +407,13 @@ fn results_in(output: &Path) -> Result<Results> {
             .file_name()
             .is_some_and(|name| name.as_encoded_bytes().starts_with(b"history"))
         {
-            let history =
-                output.with_extension(format!("history-{}.jsonl", results.histories.len() + 1));
-            fs::write(&history, content).and_then(|()| fs::remove_file(file))?;
-            results.histories.push(history);
+            for part in labrys_history::split_parts(content) {
+                let history =
+                    output.with_extension(format!("history-{}.jsonl", results.histories.len() + 1));
+                fs::write(&history, part)?;
+                results.histories.push(history);
+            }
+            fs::remove_file(file)?;
         } else {
             results
                 .assertions

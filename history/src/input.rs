@@ -1,0 +1,202 @@
+//! [`Input`]: the text of the files of a history, before it is parsed.
+
+use std::collections::BTreeSet;
+use std::io::Read;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use memchr::{memchr_iter, memrchr};
+
+use crate::ReadOptions;
+use crate::detect::start_of_content;
+use crate::header::{Section, VERSION, have_same_parts, sections};
+use crate::read_error::{Location, ReadError};
+use crate::unpack::{check_is_text, decode_utf_16, decompress};
+
+/// Peak memory per byte of text: the text itself, its events and their values.
+const MEMORY_PER_TEXT_BYTE: usize = 4;
+
+/// A file to read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct File {
+    /// Its name in messages.
+    pub name: PathBuf,
+    /// Where it is; `-` is standard input. It differs from the name for a file that was extracted
+    /// from an archive.
+    pub path: PathBuf,
+}
+
+impl File {
+    /// Returns the file at `path`, under that name.
+    pub fn at(path: impl AsRef<Path>) -> File {
+        File { name: path.as_ref().to_owned(), path: path.as_ref().to_owned() }
+    }
+}
+
+/// Returns the content of `file`, decompressed if it is in gzip or zstd. Content longer than
+/// `limit_bytes` is cut soon after that length.
+///
+/// # Errors
+/// Fails if the file cannot be read or decompressed.
+pub fn read_start(file: &File, limit_bytes: usize) -> Result<Vec<u8>, ReadError> {
+    // Compression can make data slightly longer, and zstd holds back a window of its output.
+    let compressed_bytes =
+        (limit_bytes as u64).saturating_add(limit_bytes as u64 / 64).saturating_add(16 << 20);
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(&file.path)
+        .and_then(|source| source.take(compressed_bytes).read_to_end(&mut bytes));
+    read.map_err(|source| ReadError::Io { file: file.name.clone(), source })?;
+    decompress(bytes, limit_bytes).map_err(|message| malformed_file(&file.name, message))
+}
+
+/// Returns the error for a file that cannot be decoded as a whole.
+fn malformed_file(file: &Path, message: String) -> ReadError {
+    let location = Location { file: file.to_owned(), line: 1, column: 1, offset: 0 };
+    ReadError::Malformed { location, message }
+}
+
+/// The decompressed files, concatenated, so that an offset identifies a position in any of them.
+#[derive(Default)]
+pub struct Input {
+    pub(crate) text: Vec<u8>,
+    pub(crate) is_piped: bool,
+    pub(crate) files: Vec<LoadedFile>,
+}
+
+/// One file of an [`Input`].
+pub(crate) struct LoadedFile {
+    pub(crate) name: PathBuf,
+    pub(crate) range: Range<usize>,
+    /// Its content, without leading comments and headers.
+    pub(crate) sections: Vec<Section>,
+}
+
+impl Input {
+    /// Loads the files of one history, such as the logs of its clients or rotated logs, without
+    /// parsing them.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read or decompressed, or is too large.
+    pub fn load(files: &[File], options: &ReadOptions) -> Result<Input, ReadError> {
+        let mut input = Input::default();
+        for File { name, path } in files {
+            let is_stdin = path == Path::new("-");
+            input.is_piped |= !(if is_stdin { Path::new("/dev/stdin") } else { path }).is_file();
+            let file = if is_stdin { Path::new("standard input") } else { name };
+            let mut bytes = Vec::new();
+            let limit_bytes = (input.remaining_bytes(options) as u64).saturating_add(1);
+            let loaded = if is_stdin {
+                std::io::stdin().take(limit_bytes).read_to_end(&mut bytes)
+            } else {
+                std::fs::File::open(path)
+                    .and_then(|source| source.take(limit_bytes).read_to_end(&mut bytes))
+            };
+            loaded.map_err(|source| ReadError::Io { file: file.to_owned(), source })?;
+            input.append(bytes, file, options)?;
+        }
+        Ok(input)
+    }
+
+    /// Returns the text of all files.
+    #[must_use]
+    pub fn text(&self) -> &[u8] {
+        &self.text
+    }
+
+    /// Returns the text of the file that has `offset`, between its headers and without its leading
+    /// comments.
+    #[must_use]
+    pub fn file_at(&self, offset: usize) -> &[u8] {
+        let mut sections = self.file_with(offset).into_iter().flat_map(|file| &file.sections);
+        let section =
+            sections.find(|section| section.range.end >= offset && !section.is_blank(&self.text));
+        section.map_or(&[], |section| &self.text[section.range.clone()])
+    }
+
+    fn file_with(&self, offset: usize) -> Option<&LoadedFile> {
+        self.files.iter().rfind(|file| file.range.start <= offset)
+    }
+
+    /// Returns how much more text fits in the memory limit.
+    fn remaining_bytes(&self, options: &ReadOptions) -> usize {
+        options.memory_limit_bytes.map_or(usize::MAX, |limit| {
+            (limit / MEMORY_PER_TEXT_BYTE).saturating_sub(self.text.len())
+        })
+    }
+
+    pub(crate) fn append(
+        &mut self,
+        bytes: Vec<u8>,
+        file: &Path,
+        options: &ReadOptions,
+    ) -> Result<(), ReadError> {
+        let remaining_bytes = self.remaining_bytes(options);
+        let too_large = || ReadError::TooLarge {
+            file: file.to_owned(),
+            limit_bytes: options.memory_limit_bytes.unwrap_or_default(),
+        };
+        let malformed = |message| malformed_file(file, message);
+        if bytes.len() > remaining_bytes {
+            return Err(too_large());
+        }
+        let content = decompress(bytes, remaining_bytes).map_err(malformed)?;
+        check_is_text(&content, file).map_err(malformed)?;
+        if content.len() > remaining_bytes {
+            return Err(too_large());
+        }
+        let text = decode_utf_16(content).map_err(malformed)?;
+        let start = self.text.len();
+        if start == 0 {
+            self.text = text;
+        } else {
+            self.text.extend(text);
+        }
+        let end = self.text.len();
+        let sections = sections(&self.text, start + start_of_content(&self.text[start..])..end);
+        if let Some(newer) = sections.iter().find(|section| section.version > VERSION) {
+            return Err(ReadError::NewerVersion { file: file.to_owned(), version: newer.version });
+        }
+        self.files.push(LoadedFile { name: file.to_owned(), range: start..end, sections });
+        Ok(())
+    }
+
+    /// Returns the part that `options` select, or else the only one.
+    pub(crate) fn chosen_part(&self, options: &ReadOptions) -> Result<u32, ReadError> {
+        let sections = || self.files.iter().flat_map(|file| &file.sections);
+        let file = || self.file_with(0).map(|file| file.name.clone()).unwrap_or_default();
+        if let Some(part) = options.part {
+            if !sections().any(|section| section.part == part) {
+                return Err(ReadError::NoSuchPart { file: file(), part });
+            }
+            return Ok(part);
+        }
+        // A recorder that was never used says nothing.
+        let filled = sections().filter(|section| !section.is_blank(&self.text));
+        let parts: BTreeSet<u32> = filled.map(|section| section.part).collect();
+        if parts.len() <= 1 {
+            return Ok(parts.first().copied().unwrap_or(1));
+        }
+        if !have_same_parts(sections()) {
+            return Err(ReadError::UnmatchedParts { file: file() });
+        }
+        Err(ReadError::SeveralParts { file: file(), parts: parts.into_iter().collect() })
+    }
+
+    /// Returns the position of a byte of the text.
+    #[must_use]
+    pub fn location(&self, offset: usize) -> Location {
+        let (file, range) = self
+            .file_with(offset)
+            .map(|file| (file.name.clone(), file.range.clone()))
+            .unwrap_or_default();
+        let before = &self.text[range.start..offset.min(range.end)];
+        let line = &before[memrchr(b'\n', before).map_or(0, |newline| newline + 1)..];
+        let characters = line.iter().filter(|byte| **byte & 0xc0 != 0x80).count();
+        Location {
+            file,
+            line: memchr_iter(b'\n', before).count() as u64 + 1,
+            column: characters as u64 + 1,
+            offset,
+        }
+    }
+}
