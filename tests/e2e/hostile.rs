@@ -158,6 +158,7 @@ const LEAKY_SYSTEM: &str = r#"
 summary = "leaks"
 port = 7000
 secrets = ["TOKEN"]
+pass-environment = ["EXPECTED"]
 start = [
   "sh", "-c", "echo \"$@\" $TOKEN $INHERITED; test $1 = $EXPECTED && exec sleep 600",
   "sh", "{password}", "{url}",

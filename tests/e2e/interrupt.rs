@@ -73,12 +73,12 @@ fn an_interrupted_run_with_a_violation_is_invalid() {
     // The node fails when it shuts down, so the violation does not depend on when the signal
     // arrives. The store may end before the trap runs.
     let store = directory.path().join("store");
-    let script =
-        r#"trap 'kill -KILL $store; exit 9' TERM; "$STORE" "$@" & store=$!; wait $store; exit 9"#;
+    let script = r#"trap 'kill -KILL $store; exit 9' TERM; "$LABRYS_STORE" "$@" & store=$!; wait $store; exit 9"#;
     fs::write(&store, format!("#!/bin/sh\n{script}\n")).unwrap();
     fs::set_permissions(&store, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     let mut test = labrys(directory.path(), &format!("test {ENDLESS}"));
-    test.env("STORE", crate::common::binary("labrys-store")).env("LABRYS_STORE_BINARY", store);
+    test.env("LABRYS_STORE", crate::common::binary("labrys-store"))
+        .env("LABRYS_STORE_BINARY", store);
     let child = test.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     wait_for_operations(directory.path());
     interrupt(child, "TERM").expect_code(INVALID).expect_words(&["interrupted by SIGTERM"]);

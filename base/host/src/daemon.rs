@@ -22,6 +22,10 @@ pub struct DaemonSpec {
     pub args: Vec<String>,
     /// Additional environment variables.
     pub env: Vec<(String, String)>,
+    /// The names of the variables that it gets from whoever starts it, besides those that every
+    /// node gets. Their values may be tokens, so they stay out of the nemesis's journal.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub passed_variables: Vec<String>,
     /// Its working directory, created if missing.
     pub directory: PathBuf,
     /// The file to which its standard output and error are appended.

@@ -4,7 +4,9 @@
 //! - [`shell`] quotes the commands that are printed for pasting.
 //! - [`fs`] writes files without following symbolic links.
 //! - [`secrets`] keeps passwords and tokens out of files and logs.
+//! - [`environment`] lists the variables that nodes inherit.
 
+pub mod environment;
 pub mod fs;
 pub mod secrets;
 pub mod shell;

@@ -90,6 +90,17 @@ pub fn environment() -> BTreeMap<String, String> {
     registry().0.clone()
 }
 
+/// Returns whether `value` was [registered](register) as the secret called `name`.
+pub fn is_declared(name: &str, value: &str) -> bool {
+    registry().0.get(&variable_for(name)).is_some_and(|secret| secret == value)
+}
+
+/// Returns whether a variable of [`environment`] is only for Labrys's own processes. Its value is
+/// not masked everywhere, so no other program must get the chance to log it.
+pub fn is_private(variable: &str) -> bool {
+    variable.starts_with(PREFIX) && is_url_password(variable)
+}
+
 /// Replaces each registered secret in `text` with its placeholder.
 pub fn conceal(text: &str) -> String {
     registry().conceal(text)
@@ -167,8 +178,7 @@ pub fn mask_files(path: &Path, skip: impl Fn(&Path) -> bool) -> io::Result<()> {
 
 impl Registry {
     fn insert(&mut self, name: &str, value: &str) {
-        let name = name.to_ascii_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-        let first = format!("{PREFIX}{name}");
+        let first = variable_for(name);
         // One option can have several secret values, e.g. when a gate runs several campaigns. Later
         // values get the suffixes `_2`, `_3` and so on.
         let mut variables =
@@ -264,6 +274,11 @@ impl Registry {
         }
         Ok(())
     }
+}
+
+fn variable_for(name: &str) -> String {
+    let name = name.to_ascii_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+    format!("{PREFIX}{name}")
 }
 
 fn is_url_password(variable: &str) -> bool {

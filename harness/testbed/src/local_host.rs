@@ -28,6 +28,7 @@ use labrys_host::{
     Signal,
 };
 use labrys_nemesis::start_high_priority_session;
+use labrys_sanitize::environment;
 use labrys_simulator::control::{Request, request};
 use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::SigSet;
@@ -297,6 +298,7 @@ impl LocalHost {
             libfaketime.prepare(&spec.program).map_err(failed)?;
         }
         let mut command = Command::new(&spec.program);
+        command.env_clear().envs(environment::of_local_node(&spec.passed_variables));
         command.args(&spec.args).env_remove(MARKER_VARIABLE).envs(spec.environment());
         command.current_dir(&spec.directory).stdin(Stdio::null()).stdout(out).stderr(err);
         self.enter_before_exec(&mut command, false);

@@ -61,6 +61,9 @@ pub struct Description {
     pub program_directories: Vec<PathBuf>,
     /// Additional environment variables of a node.
     pub environment: BTreeMap<String, String>,
+    /// The names of your own environment variables that the nodes and jobs get, where they are set.
+    /// Otherwise they get only search paths, the locale and the settings of language runtimes.
+    pub pass_environment: Vec<String>,
     /// Options and environment variables whose values must not appear in the files and output of a
     /// run.
     pub secrets: Vec<String>,

@@ -87,8 +87,12 @@ impl ImageNode {
         };
         let usual = [("PATH", DEFAULT_PATH), ("HOME", &user.home), ("HOSTNAME", &self.host_name)];
         let usual = usual.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let env =
-            usual.into_iter().chain(image.environment.clone()).chain(self.environment.clone());
+        let env = usual
+            .into_iter()
+            .chain(labrys_sanitize::environment::settings())
+            .chain(image.environment.clone())
+            .chain(labrys_sanitize::environment::passed(&self.description.pass_environment))
+            .chain(self.environment.clone());
         let env = env.insert_all::<BTreeMap<_, _>>().into_iter().collect();
         // Only the daemon gets a faulty clock.
         let clock = if launcher == Launcher::Exec { None } else { process.spec.clock.clone() };

@@ -252,6 +252,12 @@ pub(super) fn daemon_spec(
     let path = path.map(|path| ("PATH".to_owned(), format!("{directories}:{path}")));
     let mut env: Vec<_> =
         path.into_iter().chain(environment(description, directory, variables)).collect();
+    if settings.remote_programs.contains_key(directory) {
+        // The agent there has the variables of another login.
+        let mut ours = labrys_sanitize::environment::settings();
+        ours.extend(labrys_sanitize::environment::passed(&description.pass_environment));
+        env.splice(..0, ours);
+    }
     if description.image.is_some() {
         // The launcher sets the variables after it has entered the image. Before that, `LD_PRELOAD`
         // and the like would refer to files of this machine.
@@ -279,6 +285,12 @@ pub(super) fn daemon_spec(
             .map_or_else(|| program(system, member, directory, settings), |(link, _)| link),
         args: arguments.into_iter().chain(extra.iter().cloned()).collect(),
         env,
+        // A launcher has its variables in a file.
+        passed_variables: if description.image.is_some() {
+            Vec::new()
+        } else {
+            description.pass_environment.clone()
+        },
         directory: directory.to_owned(),
         log_file: directory.join(format!("{}.log", system.short_name())),
         archived_files: ASSERTION_FILES

@@ -55,6 +55,10 @@ pub struct Processes {
 /// Log lines shown in an error message: about one screen.
 const SHOWN_LINES: usize = 20;
 
+/// A common reason why a program that starts in the user's shell does not start as a node.
+const MISSING_VARIABLE_HINT: &str = "If it needs a variable of your environment, name that in the \
+    description: pass-environment = [\"NAME\"]\n";
+
 /// Log lines recorded in the history. Many are needed, because a register dump and a stack trace
 /// may follow the line that gives the cause of a crash.
 const RECORDED_LINES: usize = 100;
@@ -347,8 +351,9 @@ impl Processes {
         let lines = last_lines(&self.log(node)?);
         let shown = &lines[lines.len().saturating_sub(SHOWN_LINES)..];
         let shown: String = shown.iter().map(|line| format!("\n    {line}")).collect();
+        let hint = if self.set_up_at.get().is_none() { MISSING_VARIABLE_HINT } else { "" };
         Err(Unhealthy(format!(
-            "{name} exited unexpectedly ({status}{environment}). Command: {command}\n\
+            "{name} exited unexpectedly ({status}{environment}). Command: {command}\n{hint}\
              Last lines of {}:{}",
             spec.log_file.display(),
             if shown.is_empty() { " (empty)" } else { &shown }

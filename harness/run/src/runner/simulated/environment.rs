@@ -11,35 +11,19 @@ use anyhow::Result;
 use labrys_catalog::system::{System, is_our_own};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{TestConfig, output};
+use labrys_sanitize::environment::{self, ACCOUNT, LOCALE, PATHS, Variables};
 use labrys_sanitize::secrets;
 use labrys_simulator::{Config, places};
 
 use crate::runner::visibility::{self, programs};
 
-/// Environment variables, by name.
-pub type Variables = BTreeMap<String, String>;
+/// The locale, unless the description passes on the user's. With that, a seed would give another
+/// run on each machine.
+const FIXED_LOCALE: [(&str, &str); 2] = [("LANG", "C.UTF-8"), ("TZ", "UTC0")];
 
-/// The variables that hold paths. Programs get these and the [`INHERITED_PREFIXES`]. Others, such
-/// as `OLDPWD`, would make a run depend on the shell.
-pub const PATHS: [&str; 9] = [
-    "PATH",
-    "HOME",
-    "PYTHONPATH",
-    "PYTHONHOME",
-    "VIRTUAL_ENV",
-    "JAVA_HOME",
-    "CLASSPATH",
-    "NODE_PATH",
-    "LD_LIBRARY_PATH",
-];
-
-/// Name prefixes of the variables that a user may set for a replay, e.g. for more logging.
-const INHERITED_PREFIXES: [&str; 2] = ["RUST_LOG", "LABRYS_"];
-
-/// Variables with fixed values. The leak check of `-fsanitize=address` is off, because it needs
-/// ptrace(2) and would make every program fail at exit.
-const FIXED: [(&str, &str); 3] =
-    [("LANG", "C.UTF-8"), ("LSAN_OPTIONS", "detect_leaks=0"), ("TZ", "UTC0")];
+/// Turns off the leak check of `-fsanitize=address`, which needs ptrace(2) and would make every
+/// program fail at exit.
+const NO_LEAK_CHECK: &str = "detect_leaks=0";
 
 /// Returns [`Config::moved`]: Labrys's own programs and its cache.
 pub fn moved(system: &System) -> Result<BTreeMap<PathBuf, PathBuf>> {
@@ -143,31 +127,39 @@ pub fn hidden(
     hidden
 }
 
-/// Returns [`Config::environment`]: `variables`, the fixed ones and the secrets.
-pub fn completed(mut variables: Variables) -> Vec<(String, String)> {
-    variables.extend(FIXED.map(|(name, value)| (name.to_owned(), value.to_owned())));
+/// Returns [`Config::environment`]: `variables`, the fixed ones, the passed ones and the secrets.
+pub fn completed(mut variables: Variables, system: &System) -> Vec<(String, String)> {
+    variables.extend(FIXED_LOCALE.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    let mut passed = environment::passed(&system.description.pass_environment);
+    // These have been translated to the paths of the sandbox.
+    passed.retain(|name, _| !PATHS.contains(&name.as_str()));
+    variables.extend(passed);
+    let leaks = variables.entry("LSAN_OPTIONS".to_owned()).or_default();
+    if leaks.is_empty() {
+        leaks.push_str(NO_LEAK_CHECK);
+    } else if !leaks.ends_with(NO_LEAK_CHECK) {
+        *leaks = format!("{leaks}:{NO_LEAK_CHECK}");
+    }
     variables.insert("XDG_CACHE_HOME".to_owned(), format!("{}/cache", places::MOVED));
     variables.extend(secrets::environment());
     variables.into_iter().collect()
 }
 
-/// Returns the variables that programs get from the user, with the paths that they have inside.
+/// Returns the variables that every node gets from the user, with the paths that they have inside.
+/// The sandbox has its own account and locale.
 pub fn inherited(here: &Path) -> Variables {
-    let mut environment = BTreeMap::new();
-    for (name, value) in std::env::vars_os() {
-        let (Ok(name), Ok(value)) = (name.into_string(), value.into_string()) else { continue };
-        if PATHS.contains(&name.as_str()) {
-            let paths = value
-                .split(':')
-                .map(|path| places::inside(Path::new(path), here).to_string_lossy().into_owned());
-            environment.insert(name, paths.collect::<Vec<_>>().join(":"));
-        } else if INHERITED_PREFIXES.iter().any(|start| name.starts_with(start))
-            && !name.ends_with("_BINARY")
-        {
-            environment.insert(name, value);
-        }
+    let mut variables = environment::of_local_node(&[]);
+    variables.retain(|name, _| {
+        let name = name.as_str();
+        !ACCOUNT.contains(&name) && !LOCALE.contains(&name) && !name.ends_with("_BINARY")
+    });
+    for (_, value) in variables.iter_mut().filter(|(name, _)| PATHS.contains(&name.as_str())) {
+        let paths = value
+            .split(':')
+            .map(|path| places::inside(Path::new(path), here).to_string_lossy().into_owned());
+        *value = paths.collect::<Vec<_>>().join(":");
     }
-    environment
+    variables
 }
 
 fn directories(environment: &Variables) -> impl Iterator<Item = PathBuf> {

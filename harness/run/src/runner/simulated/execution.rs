@@ -119,7 +119,7 @@ impl Execution {
             system,
             &supervision.visible,
         );
-        supervision.environment = environment::completed(variables);
+        supervision.environment = environment::completed(variables, system);
         Ok(Execution {
             supervision,
             online_checker: OnlineChecker::new(request, config, directory),

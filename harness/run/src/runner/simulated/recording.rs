@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use labrys_checker::violation::ViolationId;
 use labrys_config::{TestConfig, TestOptions};
+use labrys_sanitize::environment::{LOCALE, LOGGING, OWN_PREFIX, PATHS, RUNTIMES, Variables};
 use labrys_sanitize::secrets;
 use labrys_simulator::{BusyLoop, Config, Stall, Summary, places};
 use labrys_sort::InsertAll as _;
 use serde::{Deserialize, Serialize};
 
 use super::Execution;
-use super::environment::{PATHS, Variables};
 use crate::runner::{Message, RunRequest};
 
 /// Maximum number of changed inputs that a message names, to keep it short.
@@ -23,7 +23,8 @@ const MAX_NAMED: usize = 5;
 pub struct Recording {
     /// The run's working directory.
     pub(crate) directory: PathBuf,
-    /// The [`PATHS`] and `RUST_LOG`, as programs saw them. Other variables might be secrets.
+    /// The variables that [are restored](is_restored), as programs saw them. Others might be
+    /// secrets.
     environment: Variables,
     pub(super) stalls: BTreeMap<u64, Stall>,
     pub(super) busy_loops: Option<BTreeMap<String, BusyLoop>>,
@@ -50,8 +51,8 @@ pub struct Recording {
 struct Inputs {
     /// Checksums of the executables, libraries and scripts, by their paths in the sandbox.
     files_crc32c: BTreeMap<PathBuf, u32>,
-    /// Checksums of the environment variables. Secrets are omitted, because a checksum would help
-    /// to guess them.
+    /// Checksums of the environment variables. A checksum would help to guess a password, so
+    /// secrets are omitted, and a variable that is passed on by name has 0.
     variables_crc32c: BTreeMap<String, u32>,
     /// The path from the current directory to the system.
     system: PathBuf,
@@ -79,10 +80,7 @@ impl Recording {
     ) -> Result<Recording> {
         let Execution { supervision, directory, online_checker, .. } = execution;
         let mut environment: BTreeMap<_, _> = supervision.environment.iter().cloned().insert_all();
-        environment.retain(|name, value| {
-            let is_wanted = PATHS.contains(&name.as_str()) || name == "RUST_LOG";
-            is_wanted && secrets::mask(value) == *value
-        });
+        environment.retain(|name, value| is_restored(name) && secrets::mask(value) == *value);
 
         Ok(Recording {
             directory: supervision.here.clone().context("the run has no current directory")?,
@@ -121,6 +119,9 @@ impl Recording {
                 variables.remove(name);
             }
         }
+        // More logging is what a replay is for, but the other settings of this shell would only
+        // make it differ.
+        variables.retain(|name, _| !RUNTIMES.contains(&name.as_str()));
         for (name, value) in &self.environment {
             variables.entry(name.clone()).or_insert_with(|| value.clone());
         }
@@ -215,7 +216,7 @@ impl Inputs {
                 .filter_map(|file| Some((file.clone(), checksum(supervision, file)?)))
                 .insert_all(),
             variables_crc32c: variables
-                .map(|(name, value)| (name.clone(), crc32c::crc32c(value.as_bytes())))
+                .map(|(name, value)| (name.clone(), variable_crc32c(name, value)))
                 .insert_all(),
             system: system.iter().filter(|name| *name != ".").collect(),
             machine: BTreeMap::new(),
@@ -261,6 +262,21 @@ impl Inputs {
             self.machine.iter().filter(|(name, part)| before.machine.get(*name) != Some(part));
         changes.extend(parts.map(|(name, _)| name.clone()));
         changes
+    }
+}
+
+/// Returns whether a replay gets the value that the variable had in the run.
+fn is_restored(name: &str) -> bool {
+    [&PATHS[..], &LOGGING, &RUNTIMES].iter().any(|list| list.contains(&name))
+}
+
+/// See [`Inputs::variables_crc32c`].
+fn variable_crc32c(name: &str, value: &str) -> u32 {
+    let is_fixed = LOCALE.contains(&name) || name == "XDG_CACHE_HOME";
+    if is_restored(name) || is_fixed || name.starts_with(OWN_PREFIX) {
+        crc32c::crc32c(value.as_bytes())
+    } else {
+        0
     }
 }
 

@@ -154,6 +154,9 @@ impl Cluster {
         let began = Instant::now();
         loop {
             let mut command = self.command(&words, &environment, &self.system.directory, &log)?;
+            // A job is a part of the system, like a node.
+            let passed = &self.system.description.pass_environment;
+            labrys_sanitize::environment::restrict_like_node(&mut command, passed);
             let code = exit_code(&mut command, host.as_ref(), PREPARE_TIMEOUT);
             let how = match code.with_context(|| format!("the job `{name}`"))? {
                 Some(0) => return Ok(()),
