@@ -1,8 +1,8 @@
 //! Three-valued verdicts with structured evidence: the types of `verdict.json`.
 //!
 //! Events are identified by their index in the history, and operations by the index of their
-//! invocation. Fields may be added within a schema version; a change of meaning increments
-//! [`Verdict::SCHEMA`]. `docs/verdict.schema.json` is derived from these types and their comments.
+//! invocation. Any change of these types increments [`Verdict::SCHEMA`].
+//! `docs/verdict.schema.json` is derived from these types and their comments.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -71,7 +71,7 @@ impl Reading {
 
 impl Verdict {
     /// The version written by this release.
-    pub const SCHEMA: u32 = 1;
+    pub const SCHEMA: u32 = 2;
 
     /// Combines the verdicts of several checkers.
     #[must_use]

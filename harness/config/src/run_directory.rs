@@ -10,11 +10,12 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use labrys_stored::Format;
 use labrys_checker::CheckSpec;
 use labrys_checker::verdict::Verdict;
 use labrys_checker::violation::ViolationId;
 use labrys_history::{History, ReadOptions, read_history};
-use labrys_import::StoredRun;
+use labrys_import::{StoredRun, Writer};
 use labrys_seed::Seed;
 
 use crate::output::{self, Content};
@@ -46,6 +47,8 @@ files! {
     /// The settings with which the history is checked, such as the model.
     spec: StoredRun::SPEC;
     history: StoredRun::HISTORY;
+    /// The versions of the directory's format, and of the Labrys that has made the run.
+    writer: StoredRun::WRITER;
     /// The faults that were injected.
     schedule: "internal/schedule.jsonl";
     /// The write-ahead journal of faults.
@@ -226,10 +229,11 @@ impl RunDirectory {
         format!("{date}T{time}Z")
     }
 
-    /// Writes `test.toml` and `check.json`. With these, even a run that is killed can be checked
-    /// later with the intended settings.
+    /// Writes `test.toml`, `check.json` and `version.json`. With these, even a run that is killed
+    /// can be checked later with the intended settings.
     pub fn write_config(&self, config: &TestConfig) -> Result<()> {
         self.write_spec(&spec_of(config)?)?;
+        write_atomically(&self.writer(), serde_json::to_string(&Writer::current())? + "\n")?;
         write_atomically(&self.config(), config.to_toml())
     }
 
@@ -254,6 +258,11 @@ impl RunDirectory {
     /// Writes `campaign.toml`.
     pub fn write_campaign(&self, options: &TestOptions) -> Result<()> {
         write_atomically(&self.campaign(), options.to_toml())
+    }
+
+    /// Returns what has made the run.
+    pub fn read_writer(&self) -> Result<Writer> {
+        StoredRun::at(&self.path)?.context("test.toml is missing")?.writer()
     }
 
     /// Reads `test.toml`.
@@ -294,7 +303,7 @@ impl RunDirectory {
     /// Reads `verdict.json`, which is missing if the run was killed before its check.
     pub fn read_verdict(&self) -> Result<Verdict> {
         let path = self.verdict();
-        let read = || -> Result<Verdict> { Ok(serde_json::from_slice(&fs::read(&path)?)?) };
+        let read = || -> Result<Verdict> { Ok(Format::Verdict.read(&fs::read(&path)?)?) };
         read().with_context(|| path.display().to_string())
     }
 }

@@ -4,13 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Result;
+use labrys_import::Writer;
 use labrys_checker::violation::Violation;
 use labrys_config::TestOptions;
 use labrys_config::error::usage;
 use labrys_config::run_directory::RunDirectory;
 use labrys_reports::story::Story;
 
-use crate::recorded::runs::{RecordedRun, read_json, read_optional};
+use crate::recorded::runs::{RecordedRun, read_json, read_optional, read_verdict};
 use crate::runner::{Listener, Message, Original, Purpose, Recording, RunRequest, Until};
 
 /// A campaign file. If it is in the directory of a simulated run, new simulated runs reuse that
@@ -31,13 +32,14 @@ impl CampaignFile {
     /// # Errors
     /// A usage error if the file or the run's recording is malformed.
     pub fn read(path: &Path, listener: Listener<'_>) -> Result<CampaignFile> {
-        let mut options = TestOptions::read(path)?;
+        // A newer run is refused as that, and not for a key that is unknown here.
         let run = match path.canonicalize().ok().as_deref().and_then(Path::parent) {
             Some(parent) if RunDirectory::is_at(parent) => {
                 Some(RunDirectory::open(parent).map_err(usage)?)
             }
             Some(_) | None => None,
         };
+        let mut options = TestOptions::read(path)?;
         // The user's own campaign may be called `test.toml` too.
         let run = run.filter(|run| run.spec().exists() || run.verdict().exists());
         let recording = run
@@ -45,6 +47,16 @@ impl CampaignFile {
             .map(|run| read_optional::<Recording>(&run.recording()))
             .transpose()?
             .flatten();
+        if let Some(run) = run.as_ref().filter(|_| recording.is_some()) {
+            let writer = run.read_writer().map_err(usage)?;
+            let current = Writer::current();
+            if writer != current {
+                listener(Message::Warning(format!(
+                    "the version differs: this run was made by {writer}, and this is {current}. \
+                     It is repeated with the same options, but may take another course"
+                )));
+            }
+        }
         let system = options.system.clone();
         if let Some(recording) = &recording {
             relocate(&mut options, &recording.directory, listener);
@@ -98,7 +110,7 @@ impl CampaignFile {
     pub fn has_shown(&self, replay: &RecordedRun<'_>) -> bool {
         let (Some(run), Some(story)) = (&self.run, &replay.description.story) else { return false };
         read_json::<Story>(&run.story()).is_some_and(|earlier| earlier == *story)
-            && read_json(&run.verdict())
+            && read_verdict(run)
                 .is_some_and(|earlier| Violation::all(&earlier) == Violation::all(&replay.verdict))
     }
 }

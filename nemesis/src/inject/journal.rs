@@ -20,6 +20,7 @@ use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use labrys_stored::{FIRST_VERSION, Format};
 use labrys_faults::lines::{self, FileError, serde_as_string};
 use labrys_faults::types::{ActiveFault, Evidence, Fault, FaultReport, Nodes};
 use labrys_host::DaemonSpec;
@@ -62,11 +63,18 @@ impl fmt::Display for RunTag {
 /// Identifies the run that owns a journal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RunIdentity {
+    /// The version of the journal's format.
+    #[serde(default = "first_version")]
+    pub schema: u32,
     /// The tag of everything that the run creates on hosts.
     pub run_tag: RunTag,
     /// The testbed's configuration, with which the harness can reach the hosts again. Opaque to
     /// this crate.
     pub testbed: serde_json::Value,
+}
+
+fn first_version() -> u32 {
+    FIRST_VERSION
 }
 
 /// A line of the journal.
@@ -145,7 +153,7 @@ impl Journal {
             }
             Some(_) => {}
             None => {
-                let run = RunIdentity { run_tag: run_tag.clone(), testbed: testbed.clone() };
+                let run = RunIdentity { schema: Format::Journal.version(), run_tag: run_tag.clone(), testbed: testbed.clone() };
                 journal.append(&Entry::Run(run.clone()))?;
                 sync_directory_of(path).map_err(|source| journal.failed(source))?;
                 state.run = Some(run);
@@ -241,6 +249,10 @@ fn rewritten(entry: &Entry, mut rewrite: impl FnMut(&str) -> String) -> serde_js
 }
 
 fn parse(path: &Path, content: &[u8]) -> Result<JournalState, JournalError> {
+    let header = content.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    if let Err(newer @ labrys_stored::Error::Newer { .. }) = Format::Journal.check(header) {
+        return Err(FileError::new(path, newer).into());
+    }
     let mut state = JournalState::default();
     for entry in lines::parse_whole(path, content)? {
         // `labrys heal` may not have the secrets, and does not need them.

@@ -20,7 +20,7 @@ use labrys_sanitize::text;
 use tempfile::TempDir;
 
 pub use jepsen::{FromRun, JepsenRun};
-pub use stored_run::StoredRun;
+pub use stored_run::{StoredRun, Writer};
 
 /// Extensions of files that are never histories.
 const NOT_HISTORIES: [&str; 9] = ["html", "md", "pdf", "png", "sarif", "svg", "toml", "xml", "gif"];

@@ -80,6 +80,7 @@ impl GateFile {
     /// campaign, named after the file.
     pub fn read(path: &Path) -> anyhow::Result<GateFile> {
         let text = read_input(path)?;
+        let text = labrys_stored::migrations::campaign::migrated(&text).unwrap_or(text);
         let table: toml::Table = parse_toml(&text, path)?;
         if ["campaigns", "budget", "test-count"].iter().any(|key| table.contains_key(*key)) {
             return GateFile::validate(parse_toml(&text, path)?, path);

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
+use labrys_stored::Format;
 use labrys_checker::violation::ViolationId;
 use labrys_config::files::write_file;
 use labrys_config::shard::MAX_SHARDS;
@@ -61,29 +62,15 @@ pub enum Status {
     Known,
 }
 
-/// The part of the file that all versions share.
-#[derive(Deserialize)]
-struct Version {
-    schema: u32,
-}
-
 impl Results {
-    pub(super) const SCHEMA: u32 = 1;
+    pub(super) const SCHEMA: u32 = Format::Gate.version();
 
     /// Reads `gate.json` from `directory`, and makes its paths absolute.
     pub fn read(directory: &Path) -> anyhow::Result<Results> {
         let path = directory.join(FILE);
         let in_file = || path.display().to_string();
         let text = fs::read(&path).with_context(in_file)?;
-        let Version { schema } = serde_json::from_slice(&text).with_context(in_file)?;
-        ensure!(
-            schema == Self::SCHEMA,
-            "{}: version {schema} cannot be read, only {}. Use the same version of Labrys for all \
-             shards",
-            path.display(),
-            Self::SCHEMA
-        );
-        let mut results: Results = serde_json::from_slice(&text).with_context(in_file)?;
+        let mut results: Results = Format::Gate.read(&text).with_context(in_file)?;
         ensure!(
             results.shard_count <= MAX_SHARDS,
             "{}: {} shards cannot be merged, only {MAX_SHARDS}",

@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use labrys_faults::lines::{render, whole_bytes};
+use labrys_stored::{FIRST_VERSION, Format};
 use labrys_config::error::usage;
 use labrys_run::recorded::result::RunResult;
 use labrys_run::runner::configure;
@@ -24,6 +26,8 @@ use super::salvage::Attempt;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Entry {
+    /// The version of the lines that follow. A series that a later Labrys resumes has several.
+    Schema(u32),
     /// A series starts. Any earlier entries belong to an abandoned series.
     Series {
         seed: u64,
@@ -48,7 +52,7 @@ impl Entry {
     /// Returns the entry's campaign and run directory.
     fn place(&mut self) -> Option<(&str, Option<&mut PathBuf>)> {
         match self {
-            Entry::Series { .. } | Entry::Finished => None,
+            Entry::Schema(_) | Entry::Series { .. } | Entry::Finished => None,
             Entry::Began(Attempt { campaign, directory, .. }) => Some((campaign, Some(directory))),
             Entry::Ended { campaign, result, .. } | Entry::Prevented { campaign, result } => {
                 Some((campaign, result.run_directory.as_mut()))
@@ -100,18 +104,16 @@ impl LedgerFile {
                 Some(file)
             }
         };
-        content.truncate(labrys_faults::lines::whole_bytes(&content));
-        let entries: Result<_> = content
-            .split_inclusive(|byte| *byte == b'\n')
-            .map(|line| parse(line, out, subject))
-            .collect();
-        let entries = entries.map_err(|error| {
-            usage(anyhow!("{}: {error}. Remove this file to start again", named()))
-        })?;
-        Ok((
-            LedgerFile { path, file, end_bytes: content.len() as u64, unwritten: Vec::new() },
-            entries,
-        ))
+        content.truncate(whole_bytes(&content));
+        let (mut entries, version) = parse(&content).map_err(|error| refusal(&path, &error))?;
+        for entry in &mut entries {
+            locate(entry, out, subject).map_err(|error| refusal(&path, &error))?;
+        }
+        let mut unwritten = Vec::new();
+        if version != Format::Progress.version() {
+            unwritten.extend(render(&Entry::Schema(Format::Progress.version()))?.bytes());
+        }
+        Ok((LedgerFile { path, file, end_bytes: content.len() as u64, unwritten }, entries))
     }
 
     /// Appends durably. After an error, the next call tries this entry again.
@@ -121,7 +123,7 @@ impl LedgerFile {
         if let Some((_, Some(directory))) = entry.place() {
             *directory = directory.file_name().context("a run directory has a name")?.into();
         }
-        self.unwritten.extend((serde_json::to_string(&entry)? + "\n").bytes());
+        self.unwritten.extend(render(&entry)?.bytes());
         let written = file
             .set_len(self.end_bytes)
             .and_then(|()| file.write_all_at(&self.unwritten, self.end_bytes));
@@ -138,9 +140,27 @@ impl LedgerFile {
     }
 }
 
-fn parse(line: &[u8], out: &Path, subject: &Subject<'_>) -> Result<Entry> {
-    let mut entry: Entry = serde_json::from_slice(line)?;
-    let Some((campaign, directory)) = entry.place() else { return Ok(entry) };
+/// Returns the entries in the complete lines of a file, and the version of the last one.
+fn parse(content: &[u8]) -> Result<(Vec<Entry>, u32), labrys_stored::Error> {
+    let mut entries = Vec::new();
+    let mut version = FIRST_VERSION;
+    for line in content[..whole_bytes(content)].split_inclusive(|byte| *byte == b'\n') {
+        version = version.max(Format::Progress.check(line)?);
+        match Format::Progress.read_as(version, line)? {
+            Entry::Schema(_) => {}
+            entry => entries.push(entry),
+        }
+    }
+    Ok((entries, version))
+}
+
+fn refusal(file: &Path, problem: &dyn std::fmt::Display) -> anyhow::Error {
+    usage(anyhow!("{}: {problem}. To start again, remove this file", file.display()))
+}
+
+/// Gives an entry the path of its run directory below `out`.
+fn locate(entry: &mut Entry, out: &Path, subject: &Subject<'_>) -> Result<()> {
+    let Some((campaign, directory)) = entry.place() else { return Ok(()) };
     ensure!(subject.campaigns.contains_key(campaign), "unknown campaign `{campaign}`");
     if let Some(directory) = directory {
         labrys_sanitize::fs::check_name(&directory.to_string_lossy())
@@ -152,7 +172,7 @@ fn parse(line: &[u8], out: &Path, subject: &Subject<'_>) -> Result<Entry> {
             directory.display()
         );
     }
-    Ok(entry)
+    Ok(())
 }
 
 fn refuse_other_series(out: &Path, prefix: &str) -> Result<()> {
@@ -162,7 +182,7 @@ fn refuse_other_series(out: &Path, prefix: &str) -> Result<()> {
             .file_name()
             .to_str()
             .is_some_and(|name| name.starts_with(prefix) && name.ends_with(".jsonl"))
-            && !is_finished(&entry.path())
+            && !is_finished(&entry.path())?
         {
             bail!(usage(anyhow!(
                 "--resume: the interrupted command had other options, hosts or programs. Repeat \
@@ -175,12 +195,13 @@ fn refuse_other_series(out: &Path, prefix: &str) -> Result<()> {
     Ok(())
 }
 
-fn is_finished(file: &Path) -> bool {
+fn is_finished(file: &Path) -> Result<bool> {
     let text = labrys_run::recorded::runs::read_text(file).unwrap_or_default();
-    matches!(
-        text.lines().last().map(str::as_bytes).map(serde_json::from_slice),
-        Some(Ok(Entry::Finished))
-    )
+    match parse(text.as_bytes()) {
+        Ok((entries, _)) => Ok(matches!(entries.last(), Some(Entry::Finished))),
+        Err(newer @ labrys_stored::Error::Newer { .. }) => Err(refusal(file, &newer)),
+        Err(labrys_stored::Error::Malformed(_)) => Ok(false),
+    }
 }
 
 fn checksum(subject: &Subject<'_>) -> Result<u32> {

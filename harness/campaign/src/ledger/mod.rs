@@ -158,7 +158,7 @@ impl Ledger {
                     unended.push(attempt.clone());
                     state.unsettled.push(Attempt { is_own: true, ..attempt });
                 }
-                Entry::Finished => {}
+                Entry::Schema(_) | Entry::Finished => {}
                 Entry::Ended { .. } | Entry::Prevented { .. } if position < start => {}
                 Entry::Prevented { campaign, result } => {
                     state.prevented.insert((campaign, result.seed), *result);

@@ -69,7 +69,6 @@ pub struct LogPatterns {
     /// gain during the run is searched too.
     pub files: Vec<String>,
     /// Lines that make the run invalid, besides the default ones.
-    #[serde(alias = "failures")]
     pub violations: Vec<String>,
     /// Lines that are never violations, even if another pattern matches them.
     pub allowed: Vec<String>,

@@ -106,7 +106,6 @@ macro_rules! options {
             /// the run is now valid, its faults are tried with enough other seeds to show that the
             /// bug is fixed. A gate runs such a campaign once, with its own seed
             #[arg(skip)]
-            #[serde(alias = "failure")]
             pub violation: Option<RecordedViolation>,
         }
 
@@ -472,6 +471,8 @@ impl TestOptions {
 
     /// Parses the text of a campaign file. `path` is used in error messages.
     pub fn parse(text: &str, path: &Path) -> Result<TestOptions, ConfigError> {
+        let migrated = labrys_stored::migrations::campaign::migrated(text);
+        let text = migrated.as_deref().unwrap_or(text);
         toml::from_str(text).map_err(|source| match unknown_key(text, &source) {
             Some(problem) => ConfigError::System { path: path.to_owned(), problem },
             None => ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) },

@@ -98,18 +98,13 @@ pub struct UndecidedCheck {
     /// The check, by the name that a waiver uses.
     #[serde(flatten)]
     pub id: ViolationId,
-    /// The kind of its result. A result without one is still read, since it has a violation.
-    #[serde(default = "UndecidedCheck::default_kind")]
+    /// The kind of its result.
     pub unknown_kind: UnknownKind,
     /// Its reason.
     pub message: String,
 }
 
 impl UndecidedCheck {
-    fn default_kind() -> UnknownKind {
-        UnknownKind::Incomplete
-    }
-
     /// Creates the entry for the check with this name.
     pub fn new(check: &str, unknown_kind: UnknownKind, reason: &str) -> UndecidedCheck {
         let id = ViolationId::of_checker(check);

@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow, ensure};
+use labrys_import::StoredRun;
+use labrys_stored::Format;
 use labrys_checker::observer::applied_faults;
 use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
 use labrys_config::error::usage;
@@ -315,6 +317,11 @@ pub fn read_json<T: DeserializeOwned>(file: &Path) -> Option<T> {
     serde_json::from_slice(read_text(file)?.as_bytes()).ok()
 }
 
+/// Reads the verdict of a run for an index, like [`read_json`].
+pub fn read_verdict(run: &RunDirectory) -> Option<Verdict> {
+    Format::Verdict.read(read_text(&run.verdict())?.as_bytes()).ok()
+}
+
 /// Reads a file, unless it is a link or a special file.
 pub fn read_text(file: &Path) -> Option<String> {
     fs::symlink_metadata(file).ok().filter(fs::Metadata::is_file)?;
@@ -323,6 +330,9 @@ pub fn read_text(file: &Path) -> Option<String> {
 
 /// Returns the summary of the run in `path`, or `None` if it is not a run directory.
 pub fn recorded(path: &Path) -> Option<RunSummary> {
+    if let Err(error) = StoredRun::at(path) {
+        return Some(RunSummary { reason: format!("{error:#}"), ..RunSummary::default() });
+    }
     if let Some(summary) = read_json(&path.join(SUMMARY)) {
         return Some(RunSummary {
             has_report: path.join("report/index.html").is_file(),
@@ -337,7 +347,7 @@ pub fn recorded(path: &Path) -> Option<RunSummary> {
         }
         Ok(config) => {
             let summary = RunSummary::of(describe(&config, &directory));
-            match read_json(&directory.verdict()) {
+            match read_verdict(&directory) {
                 Some(verdict) => with_result(summary, &RunResult::of_verdict(&config, &verdict)),
                 None => summary,
             }
