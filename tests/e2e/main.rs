@@ -28,6 +28,7 @@ mod images;
 mod interrupt;
 mod oracles;
 mod pipeline;
+mod power_cuts;
 mod programs;
 mod projects;
 mod quiet;

@@ -26,8 +26,11 @@ pub struct DaemonSpec {
     /// node gets. Their values may be tokens, so they stay out of the nemesis's journal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub passed_variables: Vec<String>,
-    /// Its working directory, created if missing.
+    /// The node's directory, created if missing.
     pub directory: PathBuf,
+    /// Its working directory, if that is not the node's directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub works_in: Option<PathBuf>,
     /// The file to which its standard output and error are appended.
     pub log_file: PathBuf,
     /// Files that the daemon overwrites when it starts, each with an archive. Before a start, their
@@ -56,6 +59,11 @@ pub struct DaemonSpec {
 }
 
 impl DaemonSpec {
+    /// Returns the directory in which the daemon starts.
+    pub fn working_directory(&self) -> &PathBuf {
+        self.works_in.as_ref().unwrap_or(&self.directory)
+    }
+
     /// Returns the additional environment variables, including those that control the daemon's
     /// clock. If the daemon uses libfaketime, call
     /// [`Libfaketime::prepare`](crate::Libfaketime::prepare) before starting it.

@@ -115,13 +115,13 @@ impl Deployment {
                     .map(|error| format!("stopping {name}: {error}")),
             );
         }
-        // The files may be on the disks.
-        warnings.extend(tokio::task::block_in_place(|| self.cluster.close_log_files()));
         for disk in self.disks.drain(..) {
             if let Err(error) = tokio::task::block_in_place(|| disk.stop()) {
                 warnings.push(format!("unmounting: {error}"));
             }
         }
+        // A disk completes its copies of the files when it stops.
+        warnings.extend(tokio::task::block_in_place(|| self.cluster.close_log_files()));
         warnings
     }
 }

@@ -300,7 +300,7 @@ impl LocalHost {
         let mut command = Command::new(&spec.program);
         command.env_clear().envs(environment::of_local_node(&spec.passed_variables));
         command.args(&spec.args).env_remove(MARKER_VARIABLE).envs(spec.environment());
-        command.current_dir(&spec.directory).stdin(Stdio::null()).stdout(out).stderr(err);
+        command.current_dir(spec.working_directory()).stdin(Stdio::null()).stdout(out).stderr(err);
         self.enter_before_exec(&mut command, false);
         make_subreaper(&mut command);
         self.start(&mut command).map_err(failed)

@@ -73,6 +73,18 @@ pub(crate) struct DiskCommand {
     pub serial: u64,
     /// Active actions by fault id.
     pub acts: BTreeMap<u64, DiskAction>,
+    /// `None` until the node is set up.
+    #[serde(default)]
+    pub layout: Option<Layout>,
+}
+
+/// What a node keeps on its disk. Paths are relative to the mount point.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Layout {
+    /// The data directory. Only files in it are corrupted, or fail to be read or written.
+    pub data: PathBuf,
+    /// Log files. Each is copied, as it grows, to the same path beside the mount point.
+    pub logs: Vec<PathBuf>,
 }
 
 /// The result of starting an action.

@@ -11,10 +11,11 @@ use nix::errno::Errno;
 use nix::libc::{FALLOC_FL_KEEP_SIZE, FALLOC_FL_PUNCH_HOLE, FALLOC_FL_ZERO_RANGE};
 use rustc_hash::FxHashMap;
 
-use super::command::Armed;
+use super::command::{Armed, Layout};
 use super::corruption::CorruptedRange;
 use super::faults::{ActiveFaults, Failure, Operation};
 use super::held::HeldPages;
+use super::logs::LogCopies;
 use super::names::Ino;
 use super::points::{self, Points};
 use super::time::Time;
@@ -36,7 +37,9 @@ pub(super) struct Disk {
     /// Corrupted ranges by fault id.
     pub corrupted: BTreeMap<u64, Vec<CorruptedRange>>,
     pub syncs: u64,
-    /// The number of writes and renames since the last power cut.
+    pub logs: LogCopies,
+    /// The number of writes and renames since the last power cut. Outside the data directory, a
+    /// sync counts in place of a write, which may be to a log.
     pub writes: u64,
     /// Whether there were once [`WRITES_IN_USE`].
     was_in_use: bool,
@@ -70,13 +73,14 @@ pub(super) struct DelayedSync {
 }
 
 impl Disk {
-    pub fn new(volume: Volume, faults: ActiveFaults, points: Points) -> Disk {
+    pub fn new(volume: Volume, faults: ActiveFaults, points: Points, logs: LogCopies) -> Disk {
         Disk {
             writes: 0,
             was_in_use: false,
             volume,
             faults,
             points,
+            logs,
             corrupted: BTreeMap::new(),
             syncs: 0,
             without_power: BTreeSet::new(),
@@ -90,24 +94,41 @@ impl Disk {
         }
     }
 
+    /// Ends the node's set-up. What has happened so far was not the node's doing.
+    pub fn adopt(&mut self, layout: &Layout) {
+        self.volume.data = Some(layout.data.clone());
+        self.logs.begin(layout);
+        (self.writes, self.was_in_use) = (0, false);
+    }
+
     /// Returns whether the node has been seen to keep its data here. Changes of mapped files arrive
     /// late.
     pub fn is_in_use(&mut self) -> bool {
-        self.was_in_use |= self.writes >= WRITES_IN_USE || !self.mapped.is_empty();
+        let has_mapped = self.mapped.iter().any(|ino| self.volume.is_data(*ino));
+        self.was_in_use |= self.writes >= WRITES_IN_USE || has_mapped;
         self.was_in_use
     }
 
-    pub fn count_power_cut(&mut self, fault_id: u64) {
+    pub fn cut_power(&mut self, fault_id: u64, loss: PowerLoss, seed: u64) -> io::Result<Lost> {
         self.is_in_use();
         self.without_power.insert(fault_id);
         self.held_pages = HeldPages::default();
         (self.power_cuts, self.writes) = (self.power_cuts + 1, 0);
+        self.logs.before_cut();
+        let lost = self.volume.lose_power(loss, &mut Seed(seed).rng());
+        self.logs.after_cut();
+        lost
     }
 
-    pub fn check_faults(&mut self, operation: Operation, thread: u32) -> io::Result<()> {
+    /// Returns the injected failure of an operation on a file, or in a directory. Only those in the
+    /// data directory fail, so that no fault is used up on a log, or costs it a line.
+    fn failure(&mut self, operation: Operation, thread: u32, ino: Ino) -> Option<Failure> {
+        if self.volume.is_data(ino) { self.faults.failure(operation, thread) } else { None }
+    }
+
+    pub fn check_faults(&mut self, operation: Operation, thread: u32, ino: Ino) -> io::Result<()> {
         self.check_power()?;
-        let failure = self.faults.failure(operation, thread);
-        failure.map_or(Ok(()), |failure| Err(failure.errno().into()))
+        self.failure(operation, thread, ino).map_or(Ok(()), |failure| Err(failure.errno().into()))
     }
 
     /// Kills the daemon, which has reached an I/O point where a fault is armed. Also cuts the power
@@ -116,8 +137,7 @@ impl Disk {
         self.faults.record_kill(fault_id, armed.process.pid);
         points::kill_tree(armed.process, armed.action, time);
         if armed.action == PointAction::PowerCut {
-            self.count_power_cut(fault_id);
-            match self.volume.lose_power(PowerLoss::Reordered, &mut Seed(armed.seed).rng()) {
+            match self.cut_power(fault_id, PowerLoss::Reordered, armed.seed) {
                 Ok(lost) => self.lost_at_point = Some((fault_id, lost)),
                 Err(error) => eprintln!("cannot cut the power for fault {fault_id}: {error}"),
             }
@@ -131,7 +151,7 @@ impl Disk {
     }
 
     pub fn read(&mut self, thread: u32, ino: Ino, offset: u64, length: u32) -> io::Result<Vec<u8>> {
-        self.check_faults(Operation::Read, thread)?;
+        self.check_faults(Operation::Read, thread, ino)?;
         for (fault_id, pieces) in &self.corrupted {
             if pieces.iter().any(|piece| piece.intersects(ino, offset, u64::from(length))) {
                 self.faults.record_hit(*fault_id, thread);
@@ -151,21 +171,20 @@ impl Disk {
     pub fn write(&mut self, thread: u32, ino: Ino, offset: u64, data: &[u8]) -> io::Result<usize> {
         self.check_power()?;
         let operation = self.operation(ino, offset + data.len() as u64)?;
-        let data = match self.faults.failure(operation, thread) {
+        let data = match self.failure(operation, thread, ino) {
             None => data,
             Some(Failure::ShortWrite) if data.len() > 1 => &data[..data.len() / 2],
             Some(failure) => return Err(failure.errno().into()),
         };
-        self.writes += 1;
-        let (file, unsynced) = self.volume.file(ino)?;
-        unsynced.write(file, offset, data)?;
+        self.writes += u64::from(self.volume.is_data(ino));
+        self.volume.change_file(ino, |file, unsynced| unsynced.write(file, offset, data))?;
+        self.logs.after_write(&self.volume.tree.name(ino));
         Ok(data.len())
     }
 
     pub fn resize(&mut self, thread: u32, ino: Ino, length: u64) -> io::Result<()> {
-        self.check_faults(self.operation(ino, length)?, thread)?;
-        let (file, unsynced) = self.volume.file(ino)?;
-        unsynced.resize(file, length)?;
+        self.check_faults(self.operation(ino, length)?, thread, ino)?;
+        self.volume.change_file(ino, |file, unsynced| unsynced.resize(file, length))?;
         self.held_pages.truncate(ino, length);
         Ok(())
     }
@@ -185,22 +204,28 @@ impl Disk {
         self.check_faults(
             self.operation(ino, if mode & FALLOC_FL_PUNCH_HOLE == 0 { end } else { 0 })?,
             thread,
+            ino,
         )?;
-        let (file, unsynced) = self.volume.file(ino)?;
-        if mode & ERASING != 0 {
-            unsynced.erase(file, range)?;
-        }
-        if mode & FALLOC_FL_KEEP_SIZE == 0 && end > file.metadata()?.len() {
-            unsynced.resize(file, end)?;
-        }
-        Ok(())
+        self.volume.change_file(ino, |file, unsynced| {
+            if mode & ERASING != 0 {
+                unsynced.erase(file, range)?;
+            }
+            if mode & FALLOC_FL_KEEP_SIZE == 0 && end > file.metadata()?.len() {
+                unsynced.resize(file, end)?;
+            }
+            Ok(())
+        })
     }
 
     pub fn begin_sync(&mut self, thread: u32, scope: Scope) -> io::Result<DelayedSync> {
         self.check_power()?;
         let operation = match scope {
             Scope::Directory(_) => Operation::SyncDirectory,
-            Scope::Data(..) | Scope::Everything => Operation::SyncFile,
+            Scope::Data(ino, _) | Scope::File(ino, _) => {
+                self.writes += u64::from(!self.volume.is_data(ino));
+                Operation::SyncFile
+            }
+            Scope::Everything => Operation::SyncFile,
         };
         let sync = self.volume.begin_sync(scope);
         if let Some(failure) = self.faults.failure(operation, thread) {

@@ -13,7 +13,7 @@
 //! system down again until power is restored.
 //!
 //! A real ext4 loses less data than POSIX allows: it may have written back data by itself, and
-//! syncing one file makes all earlier directory changes durable. Two features that hide missing
+//! a sync that commits the journal makes all directory changes durable. Two features that hide missing
 //! syncs are disabled: `auto_da_alloc` and the five-second commit. Data that has reached the loop
 //! device is durable. Torn or reordered sectors, corruption, I/O errors, latency and a full disk
 //! are not supported.
@@ -34,14 +34,16 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant, SystemTime};
 
 use labrys_faults::types::{Lost, PowerLoss};
 use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
-use nix::sys::signal::Signal;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
-use super::command::{DiskAction, DiskCommand, DiskOutcome, DiskResponse, image_file};
+use super::command::{DiskAction, DiskCommand, DiskOutcome, DiskResponse, Layout, image_file};
+use super::logs::LogCopies;
 use super::points::descendants;
 use super::process::Backend;
 use crate::connections::Connections;
@@ -51,9 +53,10 @@ use crate::poll::{Timeouts, wait_until_us};
 /// Size of the image, which is sparse.
 const IMAGE_BYTES: u64 = 1 << 30;
 
-/// Arguments of mkfs.ext4. The image is already zeroed, and few inodes are needed.
+/// Arguments of mkfs.ext4. The image is already zeroed. There are inodes enough for an installation
+/// by `prepare`.
 const MKFS_ARGUMENTS: [&str; 9] =
-    ["-q", "-F", "-m", "0", "-N", "16384", "-E", "lazy_itable_init=1,lazy_journal_init=1", "-d"];
+    ["-q", "-F", "-m", "0", "-N", "131072", "-E", "lazy_itable_init=1,lazy_journal_init=1", "-d"];
 
 const OPTIONS: &str = "loop,nodev,nosuid,noatime,noinit_itable,noauto_da_alloc,commit=300";
 
@@ -69,11 +72,20 @@ const TIMEOUTS: Timeouts =
 /// Maximum wait for the agreed time of a simultaneous power cut on several nodes.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
+/// How often the copies of logs catch up: several times for each look that the harness takes.
+const LOG_INTERVAL: Duration = Duration::from_millis(20);
+
 pub(super) struct Ext4 {
     directory: PathBuf,
     image: PathBuf,
     is_mounted: bool,
     power: Power,
+    logs: LogCopies,
+    followed_at: Instant,
+    /// The data directory, and when the node's set-up ended.
+    set_up: Option<(PathBuf, SystemTime)>,
+    /// Whether the node has been seen to keep its data here.
+    is_written: bool,
 }
 
 enum Power {
@@ -103,7 +115,16 @@ impl Ext4 {
     pub fn mount(command_file: &Path, directory: &Path) -> io::Result<Ext4> {
         let directory = directory.to_owned();
         let image = image_file(command_file);
-        let mut disk = Ext4 { directory, image, is_mounted: false, power: Power::On };
+        let mut disk = Ext4 {
+            logs: LogCopies::new(&directory, &directory)?,
+            followed_at: Instant::now(),
+            directory,
+            image,
+            is_mounted: false,
+            power: Power::On,
+            set_up: None,
+            is_written: false,
+        };
         let mounted = disk.create_image();
         if mounted.is_err() {
             // Nothing is mounted, so the image is not needed.
@@ -133,9 +154,11 @@ impl Ext4 {
         // This fills the kernel's caches, so that names and lengths remain readable after the
         // shutdown.
         let early_listing = list_tree(&self.directory)?;
-        let pids =
-            process.iter().flat_map(|daemon| descendants(*daemon).into_iter().chain([daemon.pid]));
+        let others = process.map(descendants).unwrap_or_default();
+        let pids = others.iter().copied().chain(process.map(|daemon| daemon.pid));
         let _connections = Connections::of(pids)?;
+        // This leaves little to copy between the kill and the shutdown.
+        self.logs.before_cut();
         if let Some(at_us) = *at_us {
             wait_until_us(at_us, MAX_WAIT);
         }
@@ -143,6 +166,11 @@ impl Ext4 {
             Ok(()) | Err(Errno::ESRCH) => {}
             Err(errno) => return Err(errno.into()),
         }
+        for pid in others {
+            // This fails only if the process has exited.
+            let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+        }
+        self.logs.before_cut();
         shut_down(&directory)?;
         let before = list_tree(&self.directory).unwrap_or(early_listing);
         self.power = Power::Off { fault_id, before };
@@ -152,16 +180,33 @@ impl Ext4 {
     fn measure_loss(&mut self) -> io::Result<Lost> {
         self.remount()?;
         let Power::Off { before, .. } = &self.power else { return Ok(Lost::default()) };
-        let lost = lost(before, &list_tree(&self.directory)?);
+        let after = list_tree(&self.directory)?;
+        self.is_written |= before.keys().any(|path| self.holds_data(path, before, &after));
+        let lost = lost(before, &after);
         shut_down(&File::open(&self.directory)?)?;
         self.power = Power::Measured;
         Ok(lost)
+    }
+
+    /// Returns whether the node keeps data in a file, given the listings before and after a cut.
+    /// Outside the data directory, it must have written and synced the file: a log is not synced.
+    fn holds_data(&self, path: &Path, before: &Listing, after: &Listing) -> bool {
+        let has_content =
+            |listing: &Listing| listing.get(path).is_some_and(|file| file.bytes > Some(0));
+        match &self.set_up {
+            Some((data, ended)) if !path.starts_with(data) => {
+                let modified = self.directory.join(path).metadata().and_then(|it| it.modified());
+                has_content(after) && modified.is_ok_and(|modified| modified > *ended)
+            }
+            Some(_) | None => has_content(before),
+        }
     }
 
     fn restore_power(&mut self) -> io::Result<()> {
         if !matches!(self.power, Power::On) {
             self.remount()?;
             self.power = Power::On;
+            self.logs.after_cut();
         }
         Ok(())
     }
@@ -218,9 +263,6 @@ impl Backend for Ext4 {
                 answer.outcomes.insert(*fault_id, self.act(*fault_id, act).unwrap_or_else(failed));
             }
         }
-        if let Power::Off { before, .. } = &self.power {
-            answer.is_written |= before.values().any(|file| file.bytes > Some(0));
-        }
         if let Power::Off { fault_id, .. } = self.power
             && !has_new_action
         {
@@ -231,6 +273,26 @@ impl Backend for Ext4 {
         let stays_off = command.acts.values().any(|act| matches!(act, DiskAction::PowerCut { .. }));
         let restored = if stays_off { Ok(()) } else { self.restore_power() };
         answer.still_off = restored.err().map(|error| error.to_string());
+        answer.is_written = self.is_written;
+    }
+
+    fn adopt(&mut self, layout: &Layout) {
+        self.set_up = Some((layout.data.clone(), SystemTime::now()));
+        self.logs.begin(layout);
+    }
+
+    fn poll(&mut self) {
+        if matches!(self.power, Power::On) && self.followed_at.elapsed() >= LOG_INTERVAL {
+            self.logs.follow_all();
+            self.followed_at = Instant::now();
+        }
+    }
+
+    fn on_exit(&mut self) -> io::Result<()> {
+        if matches!(self.power, Power::On) {
+            self.logs.follow_all();
+        }
+        Ok(())
     }
 }
 

@@ -17,11 +17,12 @@ use labrys_simulator::device::Notice;
 use nix::mount::{MntFlags, umount2};
 
 use super::command::{
-    DiskAction, DiskCommand, DiskOutcome, DiskResponse, errors_file, points_file, store_directory,
-    syncs_socket,
+    DiskAction, DiskCommand, DiskOutcome, DiskResponse, Layout, errors_file, points_file,
+    store_directory, syncs_socket,
 };
 use super::device::Disk;
 use super::faults::ActiveFaults;
+use super::logs::LogCopies;
 use super::mount::Mounted;
 use super::names::Ino;
 use super::points::Points;
@@ -71,8 +72,9 @@ impl Fuse {
         let errors = append(errors_file(command_file))?;
         let points = append(points_file(command_file))?;
         let points = Points::new(points, command_file.with_file_name(labrys_host::DAEMON_FILE));
-        let disk =
-            Arc::new(Shared::new(Disk::new(volume, ActiveFaults::new(errors), points), time));
+        let logs = LogCopies::new(directory, &underneath)?;
+        let disk = Disk::new(volume, ActiveFaults::new(errors), points, logs);
+        let disk = Arc::new(Shared::new(disk, time));
 
         let mut config = Config::default();
         config.mount_options = vec![
@@ -197,6 +199,10 @@ impl Backend for Fuse {
         invalidate(&self.notifier, changed);
     }
 
+    fn adopt(&mut self, layout: &Layout) {
+        self.disk.lock().adopt(layout);
+    }
+
     fn handle(&mut self, notice: Notice) -> io::Result<()> {
         match notice {
             Notice::Tick => {
@@ -223,8 +229,9 @@ impl Backend for Fuse {
     }
 
     /// Unmounts lazily. I/O on files that are still open fails, as if the disk had been unplugged.
-    fn on_exit(&self) -> io::Result<()> {
+    fn on_exit(&mut self) -> io::Result<()> {
         self.disk.write_all_held();
+        self.disk.lock().logs.follow_all();
         Ok(umount2(&self.directory, MntFlags::MNT_DETACH)?)
     }
 }
@@ -235,8 +242,7 @@ impl Disk {
         let done = match act {
             DiskAction::PowerCut { loss, seed, .. } => {
                 changed.extend(self.volume.tree.files());
-                self.count_power_cut(fault_id);
-                self.volume.lose_power(*loss, &mut Seed(*seed).rng()).map(DiskOutcome::PowerLost)
+                self.cut_power(fault_id, *loss, *seed).map(DiskOutcome::PowerLost)
             }
             DiskAction::Fault { fault, files, seed } if fault.is_corruption() => {
                 let corrupted: Vec<_> = self.corrupted.values().flatten().collect();

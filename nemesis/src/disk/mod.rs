@@ -10,7 +10,7 @@
 //! The disk runs in a process of its own. `volume` implements the durability model, from the
 //! visible `tree` and the logs in `names` and `unsynced`. `device` adds the faults, `mount` and
 //! `syncs` receive the programs' calls, `process` executes the nemesis's commands, and `remote` is
-//! the client that sends them.
+//! the client that sends them. `logs` keeps the lines that a cut takes from the node's logs.
 //!
 //! If the disk process dies, the underlying directory keeps all data, synced or not, as after a
 //! crash of the daemon alone.
@@ -22,6 +22,7 @@ mod ext4;
 mod faults;
 mod fuse;
 mod held;
+mod logs;
 mod mount;
 mod names;
 mod points;
@@ -38,8 +39,8 @@ mod volume;
 mod tests;
 
 pub(crate) use command::{Armed, DiskAction, DiskOutcome, DiskResponse};
-pub use command::{DiskError, errors_file, points_file};
+pub use command::{DiskError, Layout, errors_file, points_file};
 pub use process::run_disk;
 pub(crate) use remote::DiskClient;
-pub use remote::{start_disk, stop_disk};
+pub use remote::{describe_disk, start_disk, stop_disk};
 pub use syncs::with_syncs_reported;

@@ -6,6 +6,7 @@
 
 use std::ffi::OsStr;
 use std::io;
+use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -64,7 +65,7 @@ impl Mounted {
     ) -> io::Result<FileAttr> {
         let operation = if new.mode & libc::S_IFMT == libc::S_IFDIR { "mkdir" } else { "create" };
         self.0.at_point(request.pid(), (operation, parent.0, name), |disk| {
-            disk.check_faults(Operation::Grow, request.pid())?;
+            disk.check_faults(Operation::Grow, request.pid(), parent.0)?;
             let ino = disk.volume.create(parent.0, name, new)?;
             disk.entry(ino)
         })
@@ -72,10 +73,21 @@ impl Mounted {
 
     fn remove(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let done = self.0.at_point(request.pid(), ("unlink", parent.0, Some(name)), |disk| {
-            disk.check_faults(Operation::Write, request.pid())?;
+            disk.check_faults(Operation::Write, request.pid(), parent.0)?;
             disk.volume.remove(parent.0, name)
         });
         reply_empty(reply, done);
+    }
+
+    fn change_extended_attribute(
+        &self,
+        ino: INodeNo,
+        name: &OsStr,
+        change: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut disk = self.0.lock();
+        disk.check_power()?;
+        disk.volume.change_extended_attribute(ino.0, name, change)
     }
 
     /// Returns the next data or hole from `offset` on. A mapped file has no holes, since a program
@@ -113,6 +125,10 @@ impl Mounted {
             }
         }
     }
+}
+
+fn file_scope(ino: Ino, range: Range<u64>, is_data_only: bool) -> Scope {
+    if is_data_only { Scope::Data(ino, range) } else { Scope::File(ino, range) }
 }
 
 /// The kernel has already applied the umask to `mode`.
@@ -200,8 +216,9 @@ impl Filesystem for Mounted {
         let resized = size.map_or(Ok(()), resize);
         let attributes =
             Attributes { mode, uid, gid, accessed: atime.map(time), modified: mtime.map(time) };
-        let disk = self.0.lock();
-        let done = resized.and_then(|()| disk.volume.tree.set_attributes(ino, attributes));
+        let mut disk = self.0.lock();
+        let done = resized.and_then(|()| disk.check_power());
+        let done = done.and_then(|()| disk.volume.set_attributes(ino, attributes));
         let found = done.and_then(|()| disk.attributes(ino));
         reply_with!(reply, found, found => reply.attr(&NO_CACHE, &found));
     }
@@ -303,7 +320,7 @@ impl Filesystem for Mounted {
         reply: ReplyEntry,
     ) {
         let linked = self.0.at_point(request.pid(), ("create", parent.0, Some(name)), |disk| {
-            disk.check_faults(Operation::Grow, request.pid())?;
+            disk.check_faults(Operation::Grow, request.pid(), parent.0)?;
             disk.volume.link(parent.0, name, ino.0)?;
             disk.entry(ino.0)
         });
@@ -337,7 +354,7 @@ impl Filesystem for Mounted {
         };
         let done =
             self.0.at_point(request.pid(), ("rename", new_parent.0, Some(new_name)), |disk| {
-                disk.check_faults(Operation::Write, request.pid())?;
+                disk.check_faults(Operation::Write, request.pid(), new_parent.0)?;
                 disk.writes += 1;
                 disk.volume.rename((parent.0, name), (new_parent.0, new_name), existing)
             });
@@ -407,7 +424,8 @@ impl Filesystem for Mounted {
             // With direct I/O, the kernel sends no sync request for a write with `O_DSYNC` or
             // `O_SYNC` (which includes it).
             Ok(bytes) if flags.0 & libc::O_DSYNC != 0 => {
-                let scope = Scope::Data(ino, offset..offset + bytes as u64);
+                let range = offset..offset + bytes as u64;
+                let scope = file_scope(ino, range, flags.0 & libc::O_SYNC != libc::O_SYNC);
                 self.sync(
                     request,
                     scope,
@@ -478,7 +496,8 @@ impl Filesystem for Mounted {
         } else if let Err(error) = self.0.flush_held(ino, handle.0, &WHOLE_FILE) {
             reply.error(error.into());
         } else {
-            self.sync(request, Scope::Data(ino, WHOLE_FILE), |ended| reply_empty(reply, ended));
+            let scope = file_scope(ino, WHOLE_FILE, is_data_only);
+            self.sync(request, scope, |ended| reply_empty(reply, ended));
         }
     }
 
@@ -537,7 +556,8 @@ impl Filesystem for Mounted {
         reply: ReplyEmpty,
     ) {
         let flags = XattrFlags::from_bits_retain(flags.cast_unsigned());
-        reply_empty(reply, self.0.at_path(ino.0, |path| Ok(lsetxattr(path, name, value, flags)?)));
+        let set = |path: &Path| Ok(lsetxattr(path, name, value, flags)?);
+        reply_empty(reply, self.change_extended_attribute(ino, name, set));
     }
 
     fn getxattr(&self, _: &Request, ino: INodeNo, name: &OsStr, size: u32, reply: ReplyXattr) {
@@ -553,7 +573,8 @@ impl Filesystem for Mounted {
     }
 
     fn removexattr(&self, _: &Request, ino: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        reply_empty(reply, self.0.at_path(ino.0, |path| Ok(lremovexattr(path, name)?)));
+        let remove = |path: &Path| Ok(lremovexattr(path, name)?);
+        reply_empty(reply, self.change_extended_attribute(ino, name, remove));
     }
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {

@@ -10,7 +10,7 @@ use labrys_faults::types::DiskKind;
 use labrys_host::ProcessIdentity;
 use labrys_simulator::device::{Notice, next_notice};
 
-use super::command::{DiskCommand, DiskResponse};
+use super::command::{DiskCommand, DiskResponse, Layout};
 use super::ext4::Ext4;
 use super::fuse::Fuse;
 use super::time::Time;
@@ -23,6 +23,12 @@ pub(super) trait Backend {
     /// results in `answer`.
     fn execute(&mut self, command: &DiskCommand, answer: &mut DiskResponse);
 
+    /// Ends the set-up of the node.
+    fn adopt(&mut self, layout: &Layout);
+
+    /// Called every [`POLL_INTERVAL`], on real time.
+    fn poll(&mut self) {}
+
     /// Handles a notice of the supervisor.
     fn handle(&mut self, _: Notice) -> io::Result<()> {
         Ok(())
@@ -34,9 +40,7 @@ pub(super) trait Backend {
 
     /// Called before the process exits. An ext4 mount outlives the process; [`super::stop_disk`]
     /// unmounts it.
-    fn on_exit(&self) -> io::Result<()> {
-        Ok(())
-    }
+    fn on_exit(&mut self) -> io::Result<()>;
 }
 
 /// Serves the disk that `command_file` describes until the file is removed. Then unmounts it,
@@ -54,8 +58,13 @@ pub fn run_disk(command_file: &Path) -> Result<(), FileError> {
     let process = if is_supervised { ProcessIdentity { start_ticks: 0, ..real } } else { real };
     let mut response = DiskResponse { process: Some(process), ..DiskResponse::default() };
     let mut next = Some(first);
+    let mut is_set_up = false;
     while let Some(command) = next {
         if command.serial > response.serial {
+            if !is_set_up && let Some(layout) = &command.layout {
+                disk.adopt(layout);
+                is_set_up = true;
+            }
             disk.execute(&command, &mut response);
             response.serial = command.serial;
             answer(command_file, &response)?;
@@ -75,6 +84,7 @@ pub fn run_disk(command_file: &Path) -> Result<(), FileError> {
 fn wait(disk: &mut dyn Backend, is_supervised: bool) -> io::Result<bool> {
     if !is_supervised {
         std::thread::sleep(POLL_INTERVAL);
+        disk.poll();
         return Ok(true);
     }
     let mut errno = 0;

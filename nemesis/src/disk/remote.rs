@@ -11,8 +11,8 @@ use labrys_simulator::control::{Request, request};
 use labrys_sort::InsertAll as _;
 
 use super::command::{
-    DiskAction, DiskCommand, DiskError, DiskResponse, errors_file, image_file, store_directory,
-    syncs_socket,
+    DiskAction, DiskCommand, DiskError, DiskResponse, Layout, errors_file, image_file,
+    store_directory, syncs_socket,
 };
 use crate::files::{answer_file, read, read_json, remove, start_process, with_suffix};
 use crate::poll::Timeouts;
@@ -84,6 +84,7 @@ pub fn start_disk(
         is_supervised,
         serial: 1,
         acts: BTreeMap::new(),
+        layout: None,
     })?;
     if is_supervised {
         let command = [program, &[command_file.to_string_lossy().into_owned()]].concat();
@@ -111,6 +112,21 @@ pub fn start_disk(
     // Best-effort cleanup; the mount error is the one to report.
     let _ = disk.detach(directory);
     Err(disk.error("mount the fault-injecting disk", why))
+}
+
+/// Tells a disk that its node is set up, and where the node keeps what. Call it once, before the
+/// node starts.
+pub fn describe_disk(
+    host: &dyn Host,
+    command_file: &Path,
+    layout: Layout,
+    timeouts: Timeouts,
+) -> Result<(), HostError> {
+    let disk = DiskClient { host, command_file: command_file.to_owned() };
+    match disk.change_command(timeouts.for_start(), |command| command.layout = Some(layout))? {
+        Some(_) => Ok(()),
+        None => Err(disk.error("send a command to the disk", "its process has died")),
+    }
 }
 
 /// Unmounts a disk, even if its process has died. The visible content remains in the directory.
@@ -157,8 +173,16 @@ impl DiskClient<'_> {
         timeouts: Timeouts,
         change: impl FnOnce(&mut BTreeMap<u64, DiskAction>),
     ) -> Result<Option<DiskResponse>, HostError> {
+        self.change_command(timeouts, |command| change(&mut command.acts))
+    }
+
+    fn change_command(
+        &self,
+        timeouts: Timeouts,
+        change: impl FnOnce(&mut DiskCommand),
+    ) -> Result<Option<DiskResponse>, HostError> {
         let Some(mut command) = self.command()? else { return Ok(None) };
-        change(&mut command.acts);
+        change(&mut command);
         command.serial += 1;
         self.write(&command)?;
         let timeouts = timeouts_for(command.kind, timeouts);

@@ -63,6 +63,10 @@ impl Shared {
         perform: impl FnOnce(&mut Disk) -> io::Result<T>,
     ) -> io::Result<T> {
         let mut disk = self.lock();
+        // Outside the data directory, other operations are mostly on logs and PID files.
+        if !disk.volume.is_data(ino) && !matches!(operation, "sync" | "rename") {
+            return perform(&mut disk);
+        }
         let mut path = disk.volume.tree.name(ino);
         path.extend(name);
         let point = points::name(operation, &path.to_string_lossy());
@@ -148,7 +152,7 @@ impl Shared {
 
     pub fn begin_sync(&self, thread: u32, scope: Scope) -> io::Result<DelayedSync> {
         let ino = match scope {
-            Scope::Data(ino, _) | Scope::Directory(ino) => ino,
+            Scope::Data(ino, _) | Scope::File(ino, _) | Scope::Directory(ino) => ino,
             Scope::Everything => ROOT,
         };
         self.at_point(thread, ("sync", ino, None), |disk| disk.begin_sync(thread, scope))

@@ -19,11 +19,15 @@ use nix::fcntl::AT_FDCWD;
 use nix::libc::{S_IFDIR, S_IFLNK, S_IFMT, S_IFREG, S_ISGID};
 use nix::sys::stat::{Mode, SFlag, UtimensatFlags, mknod, utimensat};
 use nix::sys::time::TimeSpec;
+use rustix::fs::{XattrFlags, lgetxattr, lremovexattr, lsetxattr};
 
-use super::names::{Ino, ROOT, Update};
+use super::names::{Attribute, Ino, ROOT, Update};
 
 /// Maximum length of a name, in bytes.
 pub(super) const NAME_MAX: usize = 255;
+
+/// Maximum length of the value of an extended attribute, in bytes (xattr(7)).
+const XATTR_SIZE_MAX: usize = 64 * 1024;
 
 /// Maximum number of files that are kept open.
 const MAX_OPEN: usize = 128;
@@ -225,6 +229,42 @@ impl Tree {
             utimensat(AT_FDCWD, &path, &accessed, &modified, UtimensatFlags::NoFollowSymlink)?;
         }
         Ok(())
+    }
+
+    /// Returns the mode and the owner of an inode.
+    pub fn access(&self, ino: Ino) -> io::Result<Attribute> {
+        let (metadata, _) = self.metadata(ino)?;
+        Ok(Attribute::Access { mode: metadata.mode(), uid: metadata.uid(), gid: metadata.gid() })
+    }
+
+    pub fn extended_attribute(&self, ino: Ino, name: &OsStr) -> io::Result<Attribute> {
+        let mut buffer = vec![0; XATTR_SIZE_MAX];
+        let value = match lgetxattr(self.path(ino)?, name, &mut buffer[..]) {
+            Ok(length) => Some(buffer[..length].to_vec()),
+            Err(rustix::io::Errno::NODATA) => None,
+            Err(errno) => return Err(errno.into()),
+        };
+        Ok(Attribute::Extended { name: name.to_owned(), value })
+    }
+
+    /// Gives an attribute an earlier value, unless its inode has been deleted.
+    pub fn restore(&self, ino: Ino, attribute: &Attribute) -> io::Result<()> {
+        let Ok(path) = self.path(ino) else { return Ok(()) };
+        match attribute {
+            Attribute::Access { mode, uid, gid } => {
+                let [mode, uid, gid] = [*mode, *uid, *gid].map(Some);
+                let attributes = Attributes { mode, uid, gid, accessed: None, modified: None };
+                self.set_attributes(ino, attributes)
+            }
+            Attribute::Extended { name, value: Some(value) } => {
+                Ok(lsetxattr(path, name, value, XattrFlags::empty())?)
+            }
+            Attribute::Extended { name, value: None } => match lremovexattr(path, name) {
+                // The kernel has removed it, as it does with `security.capability` at a write.
+                Err(rustix::io::Errno::NODATA) => Ok(()),
+                removed => Ok(removed?),
+            },
+        }
     }
 
     /// Opens a regular file.

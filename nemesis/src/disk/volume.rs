@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use labrys_faults::types::{Lost, PowerLoss};
@@ -17,8 +17,8 @@ use nix::errno::Errno;
 use rand::Rng as _;
 use rustc_hash::FxHashMap;
 
-use super::names::{Change, Ino, Names, Update};
-use super::tree::{NewNode, Tree};
+use super::names::{Attribute, Change, Ino, Names, Position, ROOT, Update};
+use super::tree::{Attributes, NewNode, Tree};
 use super::unsynced::{Unsynced, WHOLE_FILE};
 
 /// Age at which unsynced changes are written back: the default of Linux's
@@ -28,19 +28,23 @@ pub(super) const DIRTY_EXPIRY: Duration = Duration::from_secs(30);
 /// What a sync makes durable.
 #[derive(Clone, Debug)]
 pub(super) enum Scope {
-    /// A range of a file, in bytes.
+    /// A range of a file, in bytes, and what is needed to read it, as for `fdatasync`.
     Data(Ino, Range<u64>),
+    /// The same, and all of the file's metadata, as for `fsync`.
+    File(Ino, Range<u64>),
     Directory(Ino),
     Everything,
 }
 
-/// A sync in progress. It covers the data that was written before it began, and the names that
-/// exist when it ends.
+/// A sync in progress. It covers the data that was written before it began. Without a journal, it
+/// covers the names that exist when it ends.
 #[derive(Debug)]
 pub(super) struct Sync {
     scope: Scope,
     /// Each file's [`Unsynced::mark`] at the beginning.
     marks: Vec<(Ino, u64)>,
+    /// How far it commits the journal; `None` without one.
+    commit: Option<Position>,
 }
 
 impl Sync {
@@ -50,7 +54,7 @@ impl Sync {
 
     fn range(&self) -> Range<u64> {
         match &self.scope {
-            Scope::Data(_, range) => range.clone(),
+            Scope::Data(_, range) | Scope::File(_, range) => range.clone(),
             Scope::Directory(_) | Scope::Everything => WHOLE_FILE,
         }
     }
@@ -68,8 +72,12 @@ pub(super) struct Volume {
     pub tree: Tree,
     names: Names,
     logs: BTreeMap<Ino, Unsynced>,
-    /// Whether every sync makes all directory changes durable.
+    /// Whether names and attributes become durable in the order of their changes.
     pub is_journaled: bool,
+    /// The end of the journal when each file was created, or its length last changed.
+    resized_at: FxHashMap<Ino, Position>,
+    /// The node's data directory, relative to the root; `None` if everything is data.
+    pub data: Option<PathBuf>,
     /// When [`Volume::write_back`] first saw unsynced names, and unsynced data in each file.
     names_dirty_since: Option<Duration>,
     dirty_since: FxHashMap<Ino, Duration>,
@@ -84,6 +92,8 @@ impl Volume {
             tree,
             names: Names::default(),
             is_journaled: false,
+            resized_at: FxHashMap::default(),
+            data: None,
             names_dirty_since: None,
             dirty_since: FxHashMap::default(),
         })
@@ -102,9 +112,15 @@ impl Volume {
         Ok(self.tree.metadata(ino)?.0.len())
     }
 
-    /// Returns the files that have a name, with their lengths, in inode order.
+    /// Returns whether an inode is in the data directory, or has no name that could tell.
+    pub fn is_data(&self, ino: Ino) -> bool {
+        let Some(data) = &self.data else { return true };
+        ino != ROOT && (!self.tree.has_name(ino) || self.tree.name(ino).starts_with(data))
+    }
+
+    /// Returns the files in the data directory, with their lengths, in inode order.
     pub fn files(&self) -> Vec<(Ino, u64)> {
-        let named = self.tree.files().filter(|ino| self.tree.has_name(*ino));
+        let named = self.tree.files().filter(|ino| self.tree.has_name(*ino) && self.is_data(*ino));
         named.filter_map(|ino| Some((ino, self.length(ino).ok()?))).collect()
     }
 
@@ -116,6 +132,50 @@ impl Volume {
     /// Returns a file's handle and undo log.
     pub fn file(&mut self, ino: Ino) -> io::Result<(&File, &mut Unsynced)> {
         Ok((self.tree.file(ino)?, self.logs.entry(ino).or_default()))
+    }
+
+    /// Performs a change of a file that may change its length.
+    pub fn change_file(
+        &mut self,
+        ino: Ino,
+        change: impl FnOnce(&File, &mut Unsynced) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let (file, unsynced) = self.file(ino)?;
+        let length = file.metadata()?.len();
+        change(file, unsynced)?;
+        if file.metadata()?.len() != length {
+            self.resized_at.insert(ino, self.names.end());
+        }
+        Ok(())
+    }
+
+    pub fn set_attributes(&mut self, ino: Ino, attributes: Attributes) -> io::Result<()> {
+        let before = self.tree.access(ino)?;
+        self.tree.set_attributes(ino, attributes)?;
+        if attributes.mode.or(attributes.uid).or(attributes.gid).is_some() {
+            self.log_attribute(ino, before);
+        }
+        Ok(())
+    }
+
+    /// Sets or removes an extended attribute. `change` gets a path of the inode.
+    pub fn change_extended_attribute(
+        &mut self,
+        ino: Ino,
+        name: &OsStr,
+        change: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let before = self.tree.extended_attribute(ino, name)?;
+        change(&self.tree.path(ino)?)?;
+        self.log_attribute(ino, before);
+        Ok(())
+    }
+
+    /// Without a journal, attributes are durable at once.
+    fn log_attribute(&mut self, ino: Ino, before: Attribute) {
+        if self.is_journaled {
+            self.names.push(Change::Attribute(ino, before));
+        }
     }
 
     /// Reads up to `length` bytes at `offset`.
@@ -143,6 +203,7 @@ impl Volume {
         if let Some(name) = name {
             self.link(directory, name, ino)?;
         }
+        self.resized_at.insert(ino, self.names.end());
         Ok(ino)
     }
 
@@ -205,17 +266,41 @@ impl Volume {
 
     fn change(&mut self, updates: Vec<Update>, is_ordered: bool) -> io::Result<()> {
         self.tree.apply(&updates)?;
-        self.names.push(Change { updates, is_ordered });
+        self.names.push(Change::Names { updates, is_ordered });
         Ok(())
     }
 
     pub fn begin_sync(&self, scope: Scope) -> Sync {
+        let commit = self.is_journaled.then(|| self.needed_commit(&scope));
         let logs = match scope {
-            Scope::Data(ino, _) => self.logs.range(ino..=ino),
-            Scope::Directory(_) => return Sync { scope, marks: Vec::new() },
+            Scope::Data(ino, _) | Scope::File(ino, _) => self.logs.range(ino..=ino),
+            Scope::Directory(_) => return Sync { scope, marks: Vec::new(), commit },
             Scope::Everything => self.logs.range(..),
         };
-        Sync { scope, marks: logs.map(|(ino, log)| (*ino, log.mark())).collect() }
+        Sync { scope, marks: logs.map(|(ino, log)| (*ino, log.mark())).collect(), commit }
+    }
+
+    /// Returns how far a sync is certain to commit the journal.
+    ///
+    /// ext4 waits only for the transaction that last changed the inode, and for `fdatasync` only
+    /// for the one that created it or changed its size (`i_sync_tid` and `i_datasync_tid` in Linux's
+    /// `fs/ext4/fsync.c`). That transaction may have been committed right after the change, so
+    /// nothing later is certain. An overwrite does not count, because the time of modification
+    /// changes only once in a clock tick.
+    fn needed_commit(&self, scope: &Scope) -> Position {
+        let for_data = |ino: Ino, range: &Range<u64>| {
+            // A new length reaches the journal only when the last page is written.
+            let covers_end = self.length(ino).is_ok_and(|length| range.end >= length);
+            if covers_end { self.resized_at.get(&ino).copied().unwrap_or(0) } else { 0 }
+        };
+        match scope {
+            Scope::Data(ino, range) => for_data(*ino, range),
+            Scope::File(ino, range) => {
+                for_data(*ino, range).max(self.names.after_last_change_of(*ino))
+            }
+            Scope::Directory(ino) => self.names.after_last_change_of(*ino),
+            Scope::Everything => self.names.end(),
+        }
     }
 
     pub fn end_sync(&mut self, sync: &Sync) {
@@ -226,10 +311,11 @@ impl Volume {
                 self.dirty_since.remove(ino);
             }
         }
-        match sync.scope {
-            Scope::Data(..) if !self.is_journaled => {}
-            Scope::Directory(directory) if !self.is_journaled => self.names.sync(directory),
-            Scope::Data(..) | Scope::Directory(_) | Scope::Everything => self.names.sync_all(),
+        match (sync.commit, &sync.scope) {
+            (Some(position), _) => self.names.commit(position),
+            (None, Scope::Data(..) | Scope::File(..)) => {}
+            (None, Scope::Directory(directory)) => self.names.sync(*directory),
+            (None, Scope::Everything) => self.names.sync_all(),
         }
         if self.names.unsynced() == 0 {
             self.names_dirty_since = None;
@@ -266,6 +352,7 @@ impl Volume {
         }
         for ino in self.tree.delete_unused(&self.names.restorable())? {
             self.logs.remove(&ino);
+            self.resized_at.remove(&ino);
         }
         Ok(())
     }
@@ -280,9 +367,19 @@ impl Volume {
         let mut lost =
             Lost { names: (unsynced - kept) as u64, kept_names: kept as u64, ..Lost::default() };
         let mut losses = Vec::new();
-        for updates in self.names.lose_power(kept) {
-            losses.extend(self.undone(&updates));
-            self.tree.apply(&updates)?;
+        for change in self.names.lose_power(kept) {
+            match change {
+                Change::Names { updates, .. } => {
+                    losses.extend(self.undone(&updates));
+                    self.tree.apply(&updates)?;
+                }
+                Change::Attribute(ino, before) => {
+                    if self.tree.has_name(ino) {
+                        losses.push(Discarded::Attribute(self.name(ino)));
+                    }
+                    self.tree.restore(ino, &before)?;
+                }
+            }
         }
         self.tree.empty_nameless_directories()?;
         for (ino, log) in &mut self.logs {
@@ -328,6 +425,7 @@ enum Discarded {
     Data { file: String, bytes: u64 },
     Creation(String),
     Removal(String),
+    Attribute(String),
 }
 
 impl fmt::Display for Discarded {
@@ -340,6 +438,9 @@ impl fmt::Display for Discarded {
             }
             Discarded::Creation(file) => write!(out, "the creation of {file} {UNDONE}"),
             Discarded::Removal(file) => write!(out, "the removal of {file} {UNDONE}"),
+            Discarded::Attribute(file) => {
+                write!(out, "{file} lost a change of its attributes, because it was not synced")
+            }
         }
     }
 }

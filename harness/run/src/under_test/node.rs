@@ -28,6 +28,12 @@ pub(super) fn data_directory(directory: &Path, settings: &ClusterSettings) -> Pa
     }
 }
 
+/// Returns the working directory of a node, if it is on its disk. A container has its own.
+fn works_in(member: &Member, directory: &Path, settings: &ClusterSettings) -> Option<PathBuf> {
+    let is_on_disk = settings.disk_faults && member.description.image.is_none();
+    is_on_disk.then(|| disks::mount_point(directory))
+}
+
 /// Returns the directory that the node with this directory shares with the others.
 pub(super) fn shared_directory(directory: &Path) -> PathBuf {
     directory.parent().unwrap_or(directory).with_file_name("internal").join("shared")
@@ -143,7 +149,10 @@ pub(super) fn variables_of(
             ("first", hosts[group[0]].0.address().to_string()),
             ("nodes", group.len().to_string()),
             ("majority", (group.len() / 2 + 1).to_string()),
-            ("directory", path(directory)),
+            (
+                "directory",
+                path(works_in(member, directory, settings).as_ref().unwrap_or(directory)),
+            ),
             ("data", path(&data_directory(directory, settings))),
             ("shared", path(&shared_directory(directory))),
             ("program", path(&program(system, member, directory, settings))),
@@ -292,6 +301,7 @@ pub(super) fn daemon_spec(
             description.pass_environment.clone()
         },
         directory: directory.to_owned(),
+        works_in: works_in(member, directory, settings),
         log_file: directory.join(format!("{}.log", system.short_name())),
         archived_files: ASSERTION_FILES
             .map(|file| (directory.join(file), directory.join(ASSERTIONS_ARCHIVE)))

@@ -160,8 +160,8 @@ pub enum DiskKind {
     /// A FUSE file system with the weakest durability that POSIX allows. Supports all disk faults.
     #[default]
     Fuse,
-    /// Like [`DiskKind::Fuse`], but syncing any file also makes earlier directory changes durable,
-    /// as the journals of ext4 and XFS do.
+    /// Like [`DiskKind::Fuse`], but a sync also makes names durable up to the last change of its
+    /// file, as the journals of ext4 and XFS do.
     Journaled,
     /// A real ext4 on a loop device. Requires root and supports only power cuts.
     Ext4,

@@ -141,7 +141,11 @@ impl Player {
         }
         self.history.states.push(state);
         if let Ok(Some(synced)) = &result {
-            self.history.syncs.push((self.history.states.len() - 1, synced.clone()));
+            let moment = self.history.states.len() - 1;
+            self.history.syncs.push((moment, synced.clone()));
+            if let (Call::OnFile(_, FileCall::Sync), Synced::File(id)) = (call, synced) {
+                self.history.syncs.push((moment, Synced::Metadata(*id)));
+            }
         }
         // The size and link count of a directory differ between file systems.
         let attributes = self.pinned.iter().map(|file| match file.metadata().unwrap() {
@@ -253,6 +257,7 @@ impl Player {
         let metadata = path.symlink_metadata().unwrap();
         let known = self.ids.get(&metadata.ino()).copied();
         let id = known.unwrap_or_else(|| self.identify(path, libc::O_NOFOLLOW));
+        state.modes.insert(id, metadata.mode());
         if metadata.is_dir() {
             let mut names: Vec<_> =
                 fs::read_dir(path).unwrap().map(|entry| entry.unwrap().file_name()).collect();

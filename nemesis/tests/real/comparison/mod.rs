@@ -1,6 +1,7 @@
 //! Random sequences of system calls on the FUSE disks and on a real ext4. Without a power cut, all
 //! must behave alike. After one, each must be in a state that the [`specification`] allows; that
-//! ext4 is, shows that the specification demands no more than Linux gives.
+//! ext4 is, shows that the specification demands no more than Linux gives. The default disk must
+//! also lose whatever ext4 has lost.
 
 mod calls;
 mod specification;
@@ -8,9 +9,11 @@ mod specification;
 use labrys_faults::types::{DiskKind, PowerLoss};
 use labrys_prerequisites::requires;
 use labrys_seed::Seed;
+use nix::libc::{O_CREAT, O_DSYNC, O_SYNC};
+use rustix::fs::RenameFlags;
 
-use self::calls::{Call, Player};
-use self::specification::State;
+use self::calls::{Call, FileCall, Player};
+use self::specification::{History, State};
 use crate::disk::stage;
 use crate::local_host::idle_daemon;
 use crate::namespaces::{inside_namespaces, inside_root_namespaces};
@@ -22,57 +25,124 @@ fn cases() -> u64 {
     std::env::var("LABRYS_DISK_CASES").map_or(12, |cases| cases.parse().unwrap())
 }
 
-/// Plays each sequence, cuts the power, and checks what is left. Returns the result of each call
-/// and the state after it.
-fn play_and_cut(kind: DiskKind, losses: &[PowerLoss]) -> Vec<(String, State)> {
-    let mut seen = Vec::new();
-    let mut cuts_with_loss = 0;
+fn random_sequences() -> Vec<Vec<Call>> {
+    let sequence = |seed| {
+        let mut rng = Seed(seed).rng();
+        (0..CALLS).map(|_| Call::random(&mut rng)).collect()
+    };
+    (0..cases()).map(sequence).collect()
+}
+
+/// A sequence that was played, and what a power cut has left of it.
+struct Played {
+    /// The result of each call.
+    results: Vec<String>,
+    history: History,
+    left: State,
+    has_lost: bool,
+}
+
+/// Plays each sequence, cuts the power, and checks what is left.
+fn play_and_cut(kind: DiskKind, sequences: &[Vec<Call>], losses: &[PowerLoss]) -> Vec<Played> {
+    let mut played = Vec::new();
     stage(kind, idle_daemon, |stage| {
-        for (seed, loss) in (0..cases()).zip(losses.iter().cycle()) {
-            let mut rng = Seed(seed).rng();
-            let mut player = Player::new(stage.path(&seed.to_string()), stage.command_file());
-            let results: Vec<String> =
-                (0..CALLS).map(|_| player.play(&Call::random(&mut rng))).collect();
+        for ((number, calls), loss) in (0..).zip(sequences).zip(losses.iter().cycle()) {
+            let mut player = Player::new(stage.path(&format!("{number}")), stage.command_file());
+            let results: Vec<String> = calls.iter().map(|call| player.play(call)).collect();
             let visible = player.read_state();
             player.close_all();
-            stage.cut_power(seed, *loss);
-            stage.undo(seed);
+            stage.cut_power(number, *loss);
+            stage.undo(number);
             let left = player.read_state();
             if let Err(why) = player.history.allows(kind, &left) {
-                panic!("{kind:?}, seed {seed}, {loss}: {why}, after\n{}", results.join("\n"));
+                panic!("{kind:?}, sequence {number}, {loss}: {why}, after\n{}", results.join("\n"));
             }
-            cuts_with_loss += u64::from(left != visible);
-            seen.extend(results.into_iter().zip(player.history.states.into_iter().skip(1)));
+            let has_lost = left != visible;
+            played.push(Played { results, history: player.history, left, has_lost });
         }
     });
-    assert!(cuts_with_loss > cases() / 3, "{kind:?}: only {cuts_with_loss} cuts lost anything");
-    seen
+    played
+}
+
+fn play_random(kind: DiskKind, losses: &[PowerLoss]) -> Vec<Played> {
+    let played = play_and_cut(kind, &random_sequences(), losses);
+    let with_loss = played.iter().filter(|played| played.has_lost).count();
+    assert!(with_loss > played.len() / 3, "{kind:?}: only {with_loss} cuts lost anything");
+    played
 }
 
 #[test]
 fn a_power_cut_leaves_only_allowed_states() {
     inside_namespaces("comparison::a_power_cut_leaves_only_allowed_states", || {
         for kind in [DiskKind::Fuse, DiskKind::Journaled] {
-            play_and_cut(kind, &[PowerLoss::Reordered, PowerLoss::Torn, PowerLoss::Reordered]);
+            play_random(kind, &[PowerLoss::Reordered, PowerLoss::Torn, PowerLoss::Reordered]);
         }
     });
 }
 
 #[requires("root", "mkfs.ext4", "loop devices")]
 #[test]
-fn ext4_gives_the_same_results_and_leaves_only_allowed_states() {
+fn the_default_disk_gives_the_results_of_ext4_and_loses_no_less() {
+    const NAME: &str = "comparison::the_default_disk_gives_the_results_of_ext4_and_loses_no_less";
+    inside_root_namespaces(NAME, || {
+        let [ours, real] = [DiskKind::Journaled, DiskKind::Ext4]
+            .map(|kind| play_random(kind, &[PowerLoss::Everything]));
+        for (seed, (ours, real)) in ours.iter().zip(&real).enumerate() {
+            assert_eq!(ours.results, real.results, "seed {seed}");
+            let calls = real.results.join("\n");
+            assert!(ours.history.states == real.history.states, "seed {seed}:\n{calls}");
+            let [ours, real] = [ours, real].map(|played| played.history.moments_of(&played.left));
+            assert!(
+                ours.first() <= real.last(),
+                "seed {seed}: the names are those of {ours:?}, and on ext4 of {real:?}:\n{calls}"
+            );
+        }
+    });
+}
+
+#[requires("root", "mkfs.ext4", "loop devices")]
+#[test]
+fn a_sync_commits_a_rename_exactly_if_it_does_on_ext4() {
+    use FileCall::{SetMode, Sync, SyncData, SyncPage, Truncate, Write};
+    let on_last = |call| Call::OnFile(0, call);
+    let renamed = Call::Open("c", 0);
+    // The calls after the rename of `a` to `c`, and whether they all survive. `b` is open.
+    let cases = [
+        (vec![on_last(SyncData)], false),
+        (vec![on_last(Sync)], false),
+        (vec![on_last(Write(0, 10, 2)), on_last(SyncData)], false),
+        (vec![on_last(Write(0, 10, 2)), on_last(SyncPage(0))], false),
+        (vec![Call::Open("b", O_DSYNC), on_last(Write(0, 10, 2))], false),
+        (vec![renamed.clone(), on_last(SyncData)], false),
+        (vec![Call::SyncDirectory("."), on_last(SetMode(0o600)), on_last(SyncData)], false),
+        (vec![on_last(SetMode(0o600)), on_last(Sync)], true),
+        (vec![on_last(Write(100, 10, 2)), on_last(SyncData)], true),
+        (vec![on_last(Truncate(10)), on_last(SyncData)], true),
+        (vec![Call::Open("b", O_DSYNC), on_last(Write(100, 10, 2))], true),
+        (vec![Call::Open("c", O_SYNC), on_last(Write(0, 10, 2))], true),
+        (vec![Call::Open("a", O_CREAT), on_last(SyncData)], true),
+        (vec![renamed, on_last(Sync)], true),
+        (vec![Call::SyncDirectory(".")], true),
+    ];
+    let create = |name| [Call::Open(name, O_CREAT), on_last(Write(0, 100, 1)), on_last(Sync)];
+    let rename = [Call::Rename("a", "c", RenameFlags::empty())];
+    let sequence = |last: &[Call]| [&create("a")[..], &create("b"), &rename, last].concat();
+    let sequences: Vec<_> = cases.iter().map(|(last, _)| sequence(last)).collect();
     inside_root_namespaces(
-        "comparison::ext4_gives_the_same_results_and_leaves_only_allowed_states",
+        "comparison::a_sync_commits_a_rename_exactly_if_it_does_on_ext4",
         || {
-            let [ours, real] = [DiskKind::Fuse, DiskKind::Ext4]
-                .map(|kind| play_and_cut(kind, &[PowerLoss::Everything]));
-            for (number, ((our_result, our_state), (result, state))) in
-                ours.iter().zip(&real).enumerate()
-            {
-                let place = format!("seed {}, call {}", number / CALLS, number % CALLS);
-                assert_eq!(our_result, result, "{place}");
-                assert!(our_state == state, "{place}: the names or contents differ after {result}");
+            let [ours, real] = [DiskKind::Journaled, DiskKind::Ext4]
+                .map(|kind| play_and_cut(kind, &sequences, &[PowerLoss::Everything]));
+            let mut kept_by_ext4 = Vec::new();
+            for ((last, survives), (ours, real)) in cases.iter().zip(ours.iter().zip(&real)) {
+                assert_eq!(!ours.has_lost, *survives, "{last:?}");
+                assert!(ours.has_lost || !real.has_lost, "only ext4 loses: {last:?}");
+                if ours.has_lost && !real.has_lost {
+                    kept_by_ext4.push(last);
+                }
             }
+            // Another program on the machine may call `sync` at the wrong moment.
+            assert!(kept_by_ext4.len() <= 2, "{kept_by_ext4:?}");
         },
     );
 }

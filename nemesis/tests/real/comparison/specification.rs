@@ -17,6 +17,21 @@ pub type Id = usize;
 pub struct State {
     pub directories: BTreeMap<Id, BTreeMap<OsString, Id>>,
     pub files: BTreeMap<Id, Vec<u8>>,
+    /// The mode of each inode that has a name.
+    pub modes: BTreeMap<Id, u32>,
+}
+
+impl State {
+    /// Returns the directories and names that refer to an inode.
+    fn names_of(&self, id: Id) -> Vec<(Id, &OsString)> {
+        let entries = self.directories.iter().flat_map(|(directory, entries)| {
+            entries.iter().map(move |(name, target)| (*directory, name, *target))
+        });
+        entries
+            .filter(|entry| entry.2 == id)
+            .map(|(directory, name, _)| (directory, name))
+            .collect()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +39,8 @@ pub enum Synced {
     File(Id),
     Data(Id, Range<usize>),
     Directory(Id),
+    /// The names and the mode of a file, which `fsync` adds to `fdatasync`.
+    Metadata(Id),
     Everything,
 }
 
@@ -60,7 +77,6 @@ impl History {
     /// Each directory has the entries of some moment since its last sync. With a journal, that is
     /// one moment for all directories.
     fn allows_names(&self, kind: DiskKind, left: &State) -> bool {
-        let is_tree_of = |moment: usize| self.states[moment].directories == left.directories;
         match kind {
             DiskKind::Fuse => left.directories.iter().all(|(id, entries)| {
                 let mut moments = self.since(|synced| *synced == Synced::Directory(*id));
@@ -68,12 +84,43 @@ impl History {
                     self.states[at].directories.get(id).unwrap_or(&BTreeMap::new()) == entries
                 })
             }),
-            DiskKind::Journaled => self.since(|_| true).any(is_tree_of),
-            // ext4 does not commit its journal for a file whose metadata is already durable.
-            DiskKind::Ext4 => {
-                self.since(|synced| matches!(synced, Synced::Directory(_))).any(is_tree_of)
+            DiskKind::Journaled | DiskKind::Ext4 => {
+                let committed = self.syncs.iter().map(|(at, synced)| self.committed(*at, synced));
+                self.moments_of(left).last().copied() >= Some(committed.max().unwrap_or(0))
             }
         }
+    }
+
+    /// Returns the moments that had the names and modes of this state.
+    pub fn moments_of(&self, left: &State) -> Vec<usize> {
+        let is_same =
+            |state: &State| state.directories == left.directories && state.modes == left.modes;
+        (0..self.states.len()).filter(|moment| is_same(&self.states[*moment])).collect()
+    }
+
+    /// Returns the moment up to which a sync commits a journal: the last change of what it syncs.
+    fn committed(&self, at: usize, synced: &Synced) -> usize {
+        let has_changed = |moment: &usize| {
+            let [before, after] = [moment - 1, *moment].map(|at| &self.states[at]);
+            let is_resized =
+                |id: &Id| before.files.get(id).map(Vec::len) != after.files.get(id).map(Vec::len);
+            let has_new_metadata = |id: &Id| {
+                before.names_of(*id) != after.names_of(*id)
+                    || before.modes.get(id) != after.modes.get(id)
+            };
+            match synced {
+                Synced::File(id) => is_resized(id),
+                Synced::Data(id, range) => {
+                    range.end >= self.content(*id, at).len() && is_resized(id)
+                }
+                Synced::Metadata(id) => has_new_metadata(id),
+                Synced::Directory(id) => {
+                    has_new_metadata(id) || before.directories.get(id) != after.directories.get(id)
+                }
+                Synced::Everything => true,
+            }
+        };
+        (1..=at).rfind(has_changed).unwrap_or(0)
     }
 
     fn content(&self, file: Id, moment: usize) -> &[u8] {
@@ -108,7 +155,11 @@ impl History {
                         .min(self.content(file, *at).len())
                         .min(self.shortest(file, *at, moment))
             }
-            Synced::Data(..) | Synced::File(_) | Synced::Directory(_) | Synced::Everything => true,
+            Synced::Data(..)
+            | Synced::File(_)
+            | Synced::Directory(_)
+            | Synced::Metadata(_)
+            | Synced::Everything => true,
         };
         (length == after || is_partial) && self.syncs.iter().all(keeps)
     }
@@ -128,7 +179,7 @@ impl History {
             Synced::Data(id, range) => {
                 *id == file && range.start < offset + SECTOR && offset < range.end
             }
-            Synced::Directory(_) | Synced::Everything => false,
+            Synced::Directory(_) | Synced::Metadata(_) | Synced::Everything => false,
         };
         self.since(covers).any(|moment| {
             let content = self.content(file, moment);

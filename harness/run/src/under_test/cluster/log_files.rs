@@ -80,12 +80,11 @@ impl Cluster {
     pub(crate) fn open_log_files(&self, hosts: &[Arc<dyn Host>]) {
         for (node, host) in hosts.iter().enumerate() {
             for name in &self.system.description.logs.files {
-                let directory = &self.processes.nodes[node].spec.directory;
                 let mut file = LogFile {
                     node,
                     name: name.clone(),
                     host: Arc::clone(host),
-                    path: directory.join(self.variables[node].fill(name)),
+                    path: self.whole_log(node, name),
                     overlap: Default::default(),
                     gained: Vec::new(),
                     writers: Vec::new(),

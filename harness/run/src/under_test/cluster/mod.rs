@@ -15,6 +15,7 @@ mod logs;
 mod replicas;
 mod steps;
 mod traffic;
+mod working_directory;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -254,13 +255,14 @@ impl Cluster {
         let directory = &self.processes.nodes[node].directory;
         let links = version_links(&self.system, &self.members[node], directory, &self.settings);
         let image = self.image_node(node);
+        self.link_own_files(node).await?;
         self.blocking(move |processes| {
-            let NodeProcess { host, directory, data_directory, .. } = &processes.nodes[node];
+            let NodeProcess { host, spec, data_directory, .. } = &processes.nodes[node];
             // Keep existing data: the node may have been started before.
             let make = "[ -e \"$1\" ] || mkdir -p -- \"$1\"";
             host.run("sh", &["-c", make, "sh", &data_directory.to_string_lossy()])?;
             for (name, text) in files {
-                host.write_file(&directory.join(name), text.as_bytes())?;
+                host.write_file(&spec.working_directory().join(name), text.as_bytes())?;
             }
             image.map_or(Ok(()), |image| image.install(&processes.nodes[node]))?;
             for (link, target) in links {
@@ -287,7 +289,8 @@ impl Cluster {
             }
             Ok(())
         })
-        .await
+        .await?;
+        self.hand_over_disk(node).await
     }
 
     /// Runs the `form-cluster` commands on the first node. Each may take as long as `within`.

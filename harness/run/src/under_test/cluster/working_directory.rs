@@ -1,0 +1,54 @@
+//! A node's working directory, which is on its disk if the run has power cuts or disk faults.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use labrys_catalog::description::oracles::ASSERTION_FILES;
+use labrys_testbed::disks;
+
+use super::Cluster;
+use crate::under_test::NodeProcess;
+
+impl Cluster {
+    /// Returns the path at which a node writes one of `logs.files`.
+    fn written_log(&self, node: usize, name: &str) -> PathBuf {
+        let spec = &self.processes.nodes[node].spec;
+        spec.working_directory().join(self.variables[node].fill(name))
+    }
+
+    /// Returns the path at which one of `logs.files` has all of its lines.
+    pub(super) fn whole_log(&self, node: usize, name: &str) -> PathBuf {
+        let NodeProcess { directory, spec, .. } = &self.processes.nodes[node];
+        let log = self.written_log(node, name);
+        if spec.disk_file.is_some() { disks::whole_log(directory, &log) } else { log }
+    }
+
+    /// Lets a node find its output and its assertions in its working directory, although they are
+    /// not on its disk.
+    pub(super) async fn link_own_files(&self, node: usize) -> Result<()> {
+        self.blocking(move |processes| {
+            let NodeProcess { host, directory, spec, .. } = &processes.nodes[node];
+            if spec.working_directory() == directory {
+                return Ok(());
+            }
+            let output = spec.log_file.file_name().unwrap_or_default().to_string_lossy();
+            let names = [&ASSERTION_FILES[..], &[&output]].concat();
+            Ok(disks::link_outside(host.as_ref(), directory, &names)?)
+        })
+        .await
+    }
+
+    /// Tells a node's disk, if it has one, that what follows is the node's own doing.
+    pub(super) async fn hand_over_disk(&self, node: usize) -> Result<()> {
+        let names = &self.system.description.logs.files;
+        let logs: Vec<PathBuf> = names.iter().map(|name| self.written_log(node, name)).collect();
+        self.blocking(move |processes| {
+            let NodeProcess { host, directory, spec, .. } = &processes.nodes[node];
+            if spec.disk_file.is_some() {
+                disks::end_set_up(host.as_ref(), directory, &logs)?;
+            }
+            Ok(())
+        })
+        .await
+    }
+}
