@@ -145,6 +145,9 @@ fn a_checking_command_must_see_what_the_tests_do() {
         ("echo examined $(date +%s%N)", UNKNOWN, "received no data"),
         ("echo examined 0; seq 200; bash check.sh", UNKNOWN, "has examined nothing"),
         ("false; bash check.sh", INVALID, "before any fault took effect"),
+        ("bash check.sh | tee log", 0, "passed"),
+        ("(bash check.sh; false) | tee log", UNKNOWN, "Give --finally a script"),
+        ("bash check.sh; ! yes LOST | grep -q LOST", INVALID, "exited with code 1"),
     ];
     let service = service(ONCE);
     for (check, code, words) in table {
@@ -376,7 +379,8 @@ fn late_work_is_listed_and_is_lost_only_after_the_deadline() {
     let start = "mkdir $OLDPWD/started || sleep 100";
     fs::write(&worker, format!("{start}\n{}", fs::read_to_string(&worker).unwrap())).unwrap();
     fs::write(service.join("one.toml"), "sweep = ['kill before worker to db: LMOVE …']").unwrap();
-    checked_by("bash check.sh", service, "sim one.toml")
+    // A failure that a pipe hides is retried like any other.
+    checked_by("bash check.sh | cat", service, "sim one.toml")
         .expect_code(0)
         .expect_words(&["passed only 116 s after `kill before worker to db: LMOVE …`"]);
     checked_by("bash check.sh", service, "sim one.toml --recovery-timeout 30s")

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use labrys_checker::observer::{CommandFailure, CommandPhase, CommandProblem, Observation};
 use labrys_checker::verdict::UnknownKind;
 use labrys_config::TestConfig;
@@ -17,6 +17,7 @@ use labrys_testbed::process::lock;
 use tokio::time::{Instant, sleep};
 
 use crate::judgement::{Circumstances, Judgement};
+use crate::shell;
 use crate::template::{Command, Kind};
 
 /// Where observations go. The first commands run before the history begins, so that faults are
@@ -32,16 +33,26 @@ pub(super) struct Ended {
     pub has_timed_out: bool,
     /// The time from the first attempt to the start of the last.
     pub retried_for: Duration,
+    /// Whether it has exited with 0 only because a pipe has [hidden](shell) a failure.
+    has_hidden_failure: bool,
+    exit_code: Option<i32>,
     took: Duration,
     log_file: String,
 }
 
 impl Ended {
     pub fn has_passed(&self) -> bool {
-        self.judgement.problems.is_empty() && self.judgement.shortfall.is_none()
+        self.judgement.problems.is_empty()
+            && self.judgement.shortfall.is_none()
+            && !self.has_hidden_failure
     }
 
-    pub fn has_bare_exit_code(&self) -> bool {
+    /// Returns whether it may have failed in a way that no test explains.
+    pub fn cannot_be_waived(&self) -> bool {
+        self.has_bare_exit_code() || self.has_hidden_failure
+    }
+
+    fn has_bare_exit_code(&self) -> bool {
         self.failures().any(|failure| matches!(failure, CommandFailure::Exit { .. }))
     }
 
@@ -156,19 +167,52 @@ impl Executor {
             let is_last = Instant::now() >= deadline;
             let retried_for = began.elapsed();
             let mut ended = self.attempt(command, phase, turn, self.config.time_limit).await?;
-            if is_last || !ended.failures().any(CommandFailure::may_be_transient) {
+            let may_pass_later =
+                ended.has_hidden_failure || ended.failures().any(CommandFailure::may_be_transient);
+            if is_last || !may_pass_later {
                 self.record_end(command, phase, &ended)?;
                 return Ok(Ended { retried_for, ..ended });
             }
-            // Only the last attempt decides whether the command has tested enough.
+            // Only the last attempt decides whether the command has tested enough, or is in doubt.
             ended.judgement.shortfall = None;
+            ended.has_hidden_failure = false;
             self.record_end(command, CommandPhase::Retried, &ended)?;
             sleep(pause.min(deadline - Instant::now())).await;
             pause = pause.saturating_mul(3) / 2;
         }
     }
 
+    /// Executes a command. If it is the text of `--finally` and exits with 0, makes sure that no
+    /// pipe has hidden a failure.
     async fn attempt(
+        &self,
+        command: &Command,
+        phase: CommandPhase,
+        turn: usize,
+        time: Duration,
+    ) -> Result<Ended> {
+        let mut ended = self.execute_and_judge(command, phase, turn, time).await?;
+        if command.kind != Kind::Check || ended.exit_code != Some(0) || ended.has_bare_exit_code() {
+            return Ok(ended);
+        }
+        let Some(words) = shell::strict(&self.config.finally) else { return Ok(ended) };
+        let strict = self
+            .execute_and_judge(&Command { words, ..command.clone() }, phase, turn, time)
+            .await
+            .context("--finally has a pipe, so it needs bash. A script of your own does not")?;
+        ended.has_timed_out = strict.has_timed_out;
+        for problem in strict.judgement.problems {
+            if let CommandProblem::Failed(CommandFailure::Exit { .. }) = problem {
+                ended.has_hidden_failure = true;
+                ended.log_file.clone_from(&strict.log_file);
+            } else if !ended.judgement.problems.contains(&problem) {
+                ended.judgement.problems.push(problem);
+            }
+        }
+        Ok(ended)
+    }
+
+    async fn execute_and_judge(
         &self,
         command: &Command,
         phase: CommandPhase,
@@ -193,6 +237,8 @@ impl Executor {
             judgement,
             has_timed_out: executed.exit_code.is_none(),
             retried_for: Duration::ZERO,
+            has_hidden_failure: false,
+            exit_code: executed.exit_code,
             took,
             log_file: executed.log_file,
         })
@@ -224,6 +270,10 @@ impl Executor {
             lock(&self.first_failures).extend(ended.failures().cloned());
         }
         let mut problems = ended.judgement.problems.clone();
+        if ended.has_hidden_failure {
+            let how = shell::HIDDEN_FAILURE.to_owned();
+            problems.push(CommandProblem::Undecided(UnknownKind::Suspect, how));
+        }
         if let Some(how) = &ended.judgement.shortfall {
             problems.push(CommandProblem::Undecided(UnknownKind::NothingTested, how.clone()));
         }

@@ -10,6 +10,7 @@ mod commands;
 mod executor;
 mod judgement;
 mod junit;
+mod shell;
 pub mod sweep;
 mod template;
 

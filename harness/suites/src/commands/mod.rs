@@ -35,6 +35,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::executor::{Ended, Executor};
 use crate::judgement::{KEEP_THE_DATA, NO_REPLIES, NO_TESTS};
+use crate::shell;
 use crate::template::{Command, Kind, templates};
 
 /// How long to wait for background work after the tests end, in multiples of the failover time. It
@@ -126,7 +127,7 @@ pub fn find(config: &TestConfig, cluster: &Arc<Cluster>) -> Result<Arc<dyn Suite
     let check = config.has_finally().then(|| Command {
         name: config.finally.clone(),
         kind: Kind::Check,
-        words: ["sh", "-ec", &config.finally].map(String::from).to_vec(),
+        words: shell::plain(&config.finally),
         node: None,
     });
     Ok(Arc::new(Commands {
@@ -313,7 +314,7 @@ impl Commands {
     /// a fault. Returns whether the run can go on. It can if only named tests fail, because those
     /// may have waivers.
     async fn run_twice(&self, plain: &Command, journals: [PathBuf; 3]) -> Result<bool> {
-        let is_final = |ended: &Ended| ended.has_timed_out || ended.has_bare_exit_code();
+        let is_final = |ended: &Ended| ended.has_timed_out || ended.cannot_be_waived();
         let mut counts = Vec::new();
         let [first, idle, second] = journals;
         for (phase, journal) in [(CommandPhase::First, first), (CommandPhase::Repeated, second)] {
@@ -426,7 +427,7 @@ impl Commands {
                     .await?
             };
             // No waiver can excuse this, so more waiting could not change the verdict.
-            if command.kind == Kind::Check && ended.has_bare_exit_code() {
+            if command.kind == Kind::Check && ended.cannot_be_waived() {
                 return Ok(false);
             }
             have_passed &= ended.has_passed();

@@ -1,0 +1,76 @@
+//! The shell text of `--finally`, and the failures that its pipes hide.
+//!
+//! `sh` ignores the exit codes on the left of a pipe, so `check | tee log` always passes. The
+//! option `pipefail` is no cure. It fails `grep LOST log | wc -l`, which is no violation, and it
+//! can pass `! dump | grep -q LOST` on a match, because `dump` then dies of SIGPIPE. Only the
+//! author knows what such an exit code means. So `sh` decides whether the text has failed, and a
+//! pass counts only if the text also passes [strictly](strict).
+
+/// Fails the shell if its last pipeline has a failure on the left. `pipefail` alone would turn a
+/// crash of `dump` into a pass of `! dump | grep -q LOST`.
+const ON_EXIT: &str = r#"trap 'case "$? ${PIPESTATUS[*]}" in "0 "*[1-9]*" "*) exit 1; esac' EXIT"#;
+
+/// What to say about a text that passes, but not strictly.
+pub(super) const HIDDEN_FAILURE: &str = "passed only because the shell ignores a program that \
+    failed on the left of a pipe, which may or may not be a violation. Give --finally a script \
+    that exits with 0 only if the check has passed";
+
+/// Returns the command that runs `text`.
+pub(super) fn plain(text: &str) -> Vec<String> {
+    ["sh", "-ec", text].map(String::from).to_vec()
+}
+
+/// Returns the command that runs `text` so that no pipe hides a failure, or `None` if it has no
+/// pipe. A quoted `|` counts too, which only costs an execution.
+pub(super) fn strict(text: &str) -> Option<Vec<String>> {
+    if !text.replace("||", "").contains('|') {
+        return None;
+    }
+    let script = format!("{ON_EXIT}; {text}");
+    Some(["bash", "--posix", "-o", "pipefail", "-ec", &script].map(String::from).to_vec())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    fn passes(words: &[String]) -> bool {
+        Command::new(&words[0]).args(&words[1..]).output().expect("a shell").status.success()
+    }
+
+    #[test]
+    fn a_pipe_neither_hides_a_failure_nor_makes_one() {
+        for (text, expected) in [
+            ("true | tee /dev/null", "passed"),
+            ("false || true", "passed"),
+            ("echo 'a|b' | grep -qE 'a|c' # a comment", "passed"),
+            ("! echo fine | grep -q LOST", "passed"),
+            ("test $(grep LOST /dev/null | wc -l) = 0", "passed"),
+            ("false | cat || true", "passed"),
+            ("true | false", "failed"),
+            ("! yes LOST | grep -q LOST", "failed"),
+            ("if yes LOST | grep -q LOST; then exit 1; fi", "failed"),
+            ("false | tee /dev/null", "unknown"),
+            ("false 2>&1 | cat | cat; echo done", "unknown"),
+            ("false | cat && echo done", "unknown"),
+            ("(false | cat); exit 0", "unknown"),
+            ("output=$(false | cat)", "unknown"),
+            ("false |\ncat || exit 1", "unknown"),
+            ("f() { false | cat; }; for i in 1 2; do f; done", "unknown"),
+            ("! false | grep -q LOST", "unknown"),
+            ("yes | head -1", "unknown"),
+            ("grep LOST /dev/null | wc -l", "unknown"),
+        ] {
+            let outcome = if !passes(&plain(text)) {
+                "failed"
+            } else if strict(text).is_none_or(|words| passes(&words)) {
+                "passed"
+            } else {
+                "unknown"
+            };
+            assert_eq!(outcome, expected, "{text}");
+        }
+    }
+}
