@@ -224,8 +224,7 @@ fn shards_share_the_points_and_random_faults_follow() {
         [1, 2].map(|shard| swept(&gate(&format!("--test-count 2 --shard {shard}/2"))));
     assert!(first > 0 && second > 0);
     assert_eq!(swept(&whole), [first + second, 0, 0]);
-    // The first batch starts in any case. If the budget ends even before the sweep, the gate is
-    // unknown too.
+    // Whether the budget ends before the sweep or during it, the gate is unknown.
     run(service.path(), "gate gate.toml --seed 1 --jobs 1 --budget 200ms").expect_code(UNKNOWN);
 }
 
@@ -338,13 +337,61 @@ fn late_harm_is_traced_to_its_point() {
     let start =
         "trap 'redis-cli -h db del lease' EXIT; db DEL lease; [ $reply = 0 ] || db RPUSH late 1";
     fs::write(&worker, format!("{start}\n{}", fs::read_to_string(&worker).unwrap())).unwrap();
-    checked_by("bash check.sh", service, "sim --jobs 1").expect_code(INVALID).expect_words(&[
+    // With so long a wait, the points are screened.
+    let line = "sim --jobs 1 --recovery-timeout 61s";
+    checked_by("bash check.sh", service, line).expect_code(INVALID).expect_words(&[
         "searching 3 points for the cause",
         "shipped twice",
         "worker is killed just after it sends: SET lease",
     ]);
     let reported = fs::read_to_string(service.join("labrys-runs/latest/test.toml")).unwrap();
     assert!(reported.contains(r#"sweep = ["kill after worker to db: SET lease"]"#), "{reported}");
+}
+
+/// Returns a service whose worker ships a job again `delay_s` after it has lost its connection, from
+/// a timer that dies with it.
+fn service_with_timer(delay_s: u32) -> TempDir {
+    let service = service(ONCE);
+    let timer = format!("{{ sleep {delay_s}; redis-cli -h db rpush shipped again; }} &");
+    set_worker(service.path(), &format!("redis-cli -h db GET notice || {{ {timer} }}; {ONCE}"));
+    service
+}
+
+#[requires("redis-server")]
+#[test]
+fn a_later_kill_does_not_erase_late_harm() {
+    let service = service_with_timer(7);
+    let points = "['cut before worker to db: GET notice', 'kill after worker to db: LMOVE …']";
+    fs::write(service.path().join("two.toml"), format!("sweep = {points}")).unwrap();
+    fs::write(service.path().join("quick.toml"), format!("sweep.screening = {points}")).unwrap();
+    // The control shows that the kill would erase it.
+    checked_by("bash check.sh", service.path(), "sim quick.toml").expect_code(0);
+    checked_by("bash check.sh", service.path(), "sim two.toml")
+        .expect_code(INVALID)
+        .expect_words(&["shipped twice"]);
+}
+
+#[requires("redis-server")]
+#[test]
+#[ignore = "slow: a screening of all points, and then many of them alone"]
+fn a_point_that_passes_its_screening_is_tried_alone() {
+    let service = service_with_timer(50);
+    checked_by("bash check.sh", service.path(), "sim --jobs 1 --recovery-timeout 61s")
+        .expect_code(INVALID)
+        .expect_words(&["shipped twice", "trying alone: cut "]);
+}
+
+#[requires("redis-server")]
+#[test]
+fn the_budget_interrupts_a_batch() {
+    // After a restart, the worker is so busy that the first point would take minutes.
+    let service = service(ONCE);
+    let worker = service.path().join("worker.sh");
+    let start = "mkdir $OLDPWD/started || while :; do sleep 0.001; done";
+    fs::write(&worker, format!("{start}\n{}", fs::read_to_string(&worker).unwrap())).unwrap();
+    checked_by("bash check.sh", service.path(), "sim --jobs 1 --budget 3s --recovery-timeout 60s")
+        .expect_code(UNKNOWN)
+        .expect_words(&["0 of ", "the budget is spent"]);
 }
 
 #[requires("redis-server")]

@@ -103,10 +103,9 @@ impl Tester {
             doubt_later_points(&config, &mut result);
             match &request.options.violation {
                 Some(violation) if config.capabilities().replays => {
-                    // Verifying a fix needs a complete sweep, so ignore this tester's limits.
+                    // Verifying a fix needs a complete sweep, so ignore this tester's shard.
                     let mut whole = self.clone();
                     whole.sweep.shard = Shard::default();
-                    whole.sweep.deadline = None;
                     let perform = |request: &RunRequest, listener: Listener<'_>| {
                         whole.run_until(request, deadline, listener)
                     };
@@ -168,7 +167,8 @@ impl Tester {
         // Shards start at consecutive seeds. Use the first shard's seed, so that all list the same
         // points.
         let request = &request.clone().with_seed(seed.saturating_sub(self.sweep.shard.number - 1));
-        let perform = |request: &RunRequest, listener: Listener<'_>| {
+        let perform = |request: &RunRequest, end: Option<Instant>, listener: Listener<'_>| {
+            let deadline = deadline.into_iter().chain(end).min();
             request
                 .configure()
                 .map_err(anyhow::Error::from)

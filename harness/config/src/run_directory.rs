@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use labrys_stored::Format;
 use labrys_checker::CheckSpec;
 use labrys_checker::verdict::Verdict;
 use labrys_checker::violation::ViolationId;
 use labrys_history::{History, ReadOptions, read_history};
 use labrys_import::{StoredRun, Writer};
 use labrys_seed::Seed;
+use labrys_stored::Format;
 
 use crate::output::{self, Content};
 use crate::verdict::spec_of;

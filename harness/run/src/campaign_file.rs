@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Result;
-use labrys_import::Writer;
 use labrys_checker::violation::Violation;
 use labrys_config::TestOptions;
 use labrys_config::error::usage;
 use labrys_config::run_directory::RunDirectory;
+use labrys_import::Writer;
 use labrys_reports::story::Story;
 
 use crate::recorded::runs::{RecordedRun, read_json, read_optional, read_verdict};

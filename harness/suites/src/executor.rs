@@ -33,8 +33,8 @@ pub(super) struct Ended {
     pub has_timed_out: bool,
     /// The time from the first attempt to the start of the last.
     pub retried_for: Duration,
-    /// Whether it has exited with 0 only because a pipe has [hidden](shell) a failure.
-    has_hidden_failure: bool,
+    /// The failure that a pipe has [hidden](shell), although it has exited with 0.
+    hidden_failure: Option<CommandFailure>,
     exit_code: Option<i32>,
     took: Duration,
     log_file: String,
@@ -44,12 +44,12 @@ impl Ended {
     pub fn has_passed(&self) -> bool {
         self.judgement.problems.is_empty()
             && self.judgement.shortfall.is_none()
-            && !self.has_hidden_failure
+            && self.hidden_failure.is_none()
     }
 
     /// Returns whether it may have failed in a way that no test explains.
     pub fn cannot_be_waived(&self) -> bool {
-        self.has_bare_exit_code() || self.has_hidden_failure
+        self.has_bare_exit_code() || self.hidden_failure.is_some()
     }
 
     fn has_bare_exit_code(&self) -> bool {
@@ -167,15 +167,18 @@ impl Executor {
             let is_last = Instant::now() >= deadline;
             let retried_for = began.elapsed();
             let mut ended = self.attempt(command, phase, turn, self.config.time_limit).await?;
-            let may_pass_later =
-                ended.has_hidden_failure || ended.failures().any(CommandFailure::may_be_transient);
+            let may_pass_later = ended.hidden_failure.is_some()
+                || ended.failures().any(CommandFailure::may_be_transient);
             if is_last || !may_pass_later {
                 self.record_end(command, phase, &ended)?;
                 return Ok(Ended { retried_for, ..ended });
             }
             // Only the last attempt decides whether the command has tested enough, or is in doubt.
             ended.judgement.shortfall = None;
-            ended.has_hidden_failure = false;
+            ended
+                .judgement
+                .problems
+                .extend(ended.hidden_failure.take().map(CommandProblem::Failed));
             self.record_end(command, CommandPhase::Retried, &ended)?;
             sleep(pause.min(deadline - Instant::now())).await;
             pause = pause.saturating_mul(3) / 2;
@@ -202,8 +205,8 @@ impl Executor {
             .context("--finally has a pipe, so it needs bash. A script of your own does not")?;
         ended.has_timed_out = strict.has_timed_out;
         for problem in strict.judgement.problems {
-            if let CommandProblem::Failed(CommandFailure::Exit { .. }) = problem {
-                ended.has_hidden_failure = true;
+            if let CommandProblem::Failed(failure @ CommandFailure::Exit { .. }) = problem {
+                ended.hidden_failure = Some(failure);
                 ended.log_file.clone_from(&strict.log_file);
             } else if !ended.judgement.problems.contains(&problem) {
                 ended.judgement.problems.push(problem);
@@ -237,7 +240,7 @@ impl Executor {
             judgement,
             has_timed_out: executed.exit_code.is_none(),
             retried_for: Duration::ZERO,
-            has_hidden_failure: false,
+            hidden_failure: None,
             exit_code: executed.exit_code,
             took,
             log_file: executed.log_file,
@@ -270,7 +273,7 @@ impl Executor {
             lock(&self.first_failures).extend(ended.failures().cloned());
         }
         let mut problems = ended.judgement.problems.clone();
-        if ended.has_hidden_failure {
+        if ended.hidden_failure.is_some() {
             let how = shell::HIDDEN_FAILURE.to_owned();
             problems.push(CommandProblem::Undecided(UnknownKind::Suspect, how));
         }

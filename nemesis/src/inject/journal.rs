@@ -20,11 +20,11 @@ use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use labrys_stored::{FIRST_VERSION, Format};
 use labrys_faults::lines::{self, FileError, serde_as_string};
 use labrys_faults::types::{ActiveFault, Evidence, Fault, FaultReport, Nodes};
 use labrys_host::DaemonSpec;
 use labrys_sanitize::secrets;
+use labrys_stored::{FIRST_VERSION, Format};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -153,7 +153,11 @@ impl Journal {
             }
             Some(_) => {}
             None => {
-                let run = RunIdentity { schema: Format::Journal.version(), run_tag: run_tag.clone(), testbed: testbed.clone() };
+                let run = RunIdentity {
+                    schema: Format::Journal.version(),
+                    run_tag: run_tag.clone(),
+                    testbed: testbed.clone(),
+                };
                 journal.append(&Entry::Run(run.clone()))?;
                 sync_directory_of(path).map_err(|source| journal.failed(source))?;
                 state.run = Some(run);

@@ -4,8 +4,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use labrys_stored::{FIRST_VERSION, Format};
 use labrys_checker::CheckSpec;
+use labrys_stored::{FIRST_VERSION, Format};
 use serde::{Deserialize, Serialize};
 
 /// The directory of a run of Labrys.

@@ -5,12 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use labrys_stored::Format;
 use labrys_checker::violation::ViolationId;
 use labrys_config::files::write_file;
 use labrys_config::shard::MAX_SHARDS;
 use labrys_run::recorded::result::RunResult;
 use labrys_sort::SharedSort as _;
+use labrys_stored::Format;
 use serde::{Deserialize, Serialize};
 
 use super::summary::{Report, Summary};

@@ -12,12 +12,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use labrys_faults::lines::{render, whole_bytes};
-use labrys_stored::{FIRST_VERSION, Format};
 use labrys_config::error::usage;
+use labrys_faults::lines::{render, whole_bytes};
 use labrys_run::recorded::result::RunResult;
 use labrys_run::runner::configure;
 use labrys_seed::Seed;
+use labrys_stored::{FIRST_VERSION, Format};
 use serde::{Deserialize, Serialize};
 
 use super::Subject;

@@ -15,8 +15,14 @@ use super::{ConfigError, NO_SYSTEM, TestConfig, TestOptions, check};
 pub enum Sweep {
     /// Whether to try all points. The run lists them, and further runs try them.
     All(bool),
-    /// The points that this run tries, in order.
+    /// The points that this run tries, in order. It waits for late harm after each.
     Points(#[schemars(with = "Vec<String>")] Vec<SweepPoint>),
+    /// A quick search, with which a whole sweep begins. It waits for late harm only at its end.
+    Screening {
+        /// The points, in order.
+        #[schemars(with = "Vec<String>")]
+        screening: Vec<SweepPoint>,
+    },
 }
 
 impl Sweep {
@@ -29,7 +35,7 @@ impl Sweep {
     pub fn points(&self) -> &[SweepPoint] {
         match self {
             Sweep::All(_) => &[],
-            Sweep::Points(points) => points,
+            Sweep::Points(points) | Sweep::Screening { screening: points } => points,
         }
     }
 }
@@ -59,7 +65,7 @@ impl TestConfig {
             "it checks the data of a system, but there is none. Add --system",
         )?;
         check(
-            self.sweep != Sweep::Points(Vec::new()),
+            matches!(self.sweep, Sweep::All(_)) || !self.sweep.points().is_empty(),
             "sweep",
             "the list is empty. Use true or false",
         )?;

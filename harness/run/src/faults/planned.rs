@@ -15,7 +15,7 @@ pub fn planned(config: &TestConfig) -> Result<Plan, ConfigError> {
     if !config.faults.0.is_empty() {
         return Ok(Plan { schedule: config.faults.clone().into(), ..Plan::default() });
     }
-    if let Sweep::Points(points) = &config.sweep {
+    if let Sweep::Points(points) | Sweep::Screening { screening: points } = &config.sweep {
         let faults = (1..)
             .zip(points)
             .map(|(id, point)| Scheduled { id, ..fault_at(point, config) })

@@ -10,8 +10,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use labrys_import::StoredRun;
-use labrys_stored::Format;
 use labrys_checker::observer::applied_faults;
 use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
 use labrys_config::error::usage;
@@ -19,10 +17,12 @@ use labrys_config::files::{from_here, write_file};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{TestConfig, TestbedKind};
 use labrys_history::History;
+use labrys_import::StoredRun;
 use labrys_reports::ci::{Case, Suite};
 use labrys_reports::runs::{Links, RunSummary};
 use labrys_reports::{Inputs, NodeLog, RunDescription, report};
 use labrys_sanitize::shell;
+use labrys_stored::Format;
 use serde::de::DeserializeOwned;
 use walkdir::WalkDir;
 

@@ -1,7 +1,6 @@
 //! Groups the violations of a run, with one [`ViolationSummary`] for each group. Nothing here
 //! changes a verdict.
 
-use labrys_stored::Format;
 use labrys_catalog::bugs::{self, Bug};
 use labrys_checker::Checker as _;
 use labrys_checker::invariants::RECOVERY;
@@ -11,19 +10,22 @@ use labrys_config::TestConfig;
 use labrys_config::output::MOVED_OUT;
 use labrys_config::run_directory::RunDirectory;
 use labrys_reports::ViolationSummary;
+use labrys_stored::Format;
 
 use crate::recorded::runs::{node_logs, read_json, read_text, read_verdict};
 
 /// Reads the verdicts of a run's controls without clock steps, if it has any.
 fn steady_verdicts(run: &RunDirectory) -> Option<Vec<Verdict>> {
     let verdicts: Vec<serde_json::Value> = read_json(&run.steady_verdicts())?;
-    verdicts.iter().map(|verdict| Format::Verdict.read(verdict.to_string().as_bytes()).ok()).collect()
+    verdicts
+        .iter()
+        .map(|verdict| Format::Verdict.read(verdict.to_string().as_bytes()).ok())
+        .collect()
 }
 
 /// Returns the violations of a recorded run; none if it is valid or has no verdict.
 pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<ViolationSummary> {
-    let verdict = read_verdict(directory)
-        .filter(|verdict| verdict.validity != Validity::Valid);
+    let verdict = read_verdict(directory).filter(|verdict| verdict.validity != Validity::Valid);
     let Some(verdict) = verdict else { return Vec::new() };
     // If the run was copied from another machine, the system's directory may be missing. No bug is
     // known then.
@@ -34,7 +36,8 @@ pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<ViolationSum
         searched_texts.extend(read_text(&directory.schedule()));
         searched_texts.extend(node_logs(directory).into_iter().map(|log| log.text));
     }
-    let violations_without_clock_steps = steady_verdicts(directory).map(|all| all.iter().flat_map(of_verdict).collect::<Vec<_>>());
+    let violations_without_clock_steps =
+        steady_verdicts(directory).map(|all| all.iter().flat_map(of_verdict).collect::<Vec<_>>());
     let own_path =
         format!("{}/", std::path::absolute(directory.path()).unwrap_or_default().display());
     let moved_path = format!(

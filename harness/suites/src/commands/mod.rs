@@ -71,8 +71,8 @@ struct Commands {
     has_recovery_timed_out: AtomicBool,
     /// Whether the tests have run again after the last check.
     has_unchecked_work: AtomicBool,
-    /// Whether the run ends with the long wait. The run that lists the points does, as a control:
-    /// time alone may fail a check, as when records expire.
+    /// Whether the long wait is due. The run that lists the points has it too, as a control: time
+    /// alone may fail a check, as when records expire.
     awaits_late_harm: AtomicBool,
     /// How long the first check had to be repeated without any fault.
     usual_lag: OnceLock<Duration>,
@@ -284,20 +284,7 @@ impl Suite for Commands {
         if self.config.sweep == Sweep::OFF || self.awaits_check.load(Ordering::Relaxed) {
             self.judge(0, THE_FAULTS).await?;
         }
-        // A fault may harm only the work that follows it, or do harm late, when a job is delivered
-        // again or a lease expires. Only virtual time is cheap enough to wait for that.
-        if let Some(check) = &self.check
-            && self.has_unchecked_work.load(Ordering::Relaxed)
-        {
-            if self.awaits_late_harm.load(Ordering::Relaxed)
-                && self.config.capabilities().has_virtual_time
-            {
-                sleep(self.config.late_work_timeout()).await;
-            }
-            sleep(self.settling_time()).await;
-            self.run_until_passed(check, 0, THE_FAULTS).await?;
-        }
-        Ok(())
+        self.check_for_late_harm(0, THE_FAULTS).await.map(drop)
     }
 }
 
@@ -400,6 +387,24 @@ impl Commands {
             self.executor.record(vec![Observation::LatePass(pass)])?;
         }
         Ok(ended)
+    }
+
+    /// Lets the system run on, and checks it again. Returns whether the check has passed.
+    ///
+    /// A fault may harm only the work that follows it, or do harm late, when a job is delivered
+    /// again or a lease expires. Only virtual time is cheap enough to wait for that.
+    async fn check_for_late_harm(&self, turn: usize, after: &str) -> Result<bool> {
+        let Some(check) = &self.check else { return Ok(true) };
+        if !self.has_unchecked_work.swap(false, Ordering::Relaxed) {
+            return Ok(true);
+        }
+        if self.awaits_late_harm.swap(false, Ordering::Relaxed)
+            && self.config.capabilities().has_virtual_time
+        {
+            sleep(self.config.late_work_timeout()).await;
+        }
+        sleep(self.settling_time()).await;
+        Ok(self.run_until_passed(check, turn, after).await?.has_passed())
     }
 
     /// Runs the commands that check a system which has recovered `after` a fault. Returns whether

@@ -68,7 +68,15 @@ impl Commands {
             self.awaits_check.store(false, Ordering::Relaxed);
             let is_left_to_check = self.check.is_some() && !ended.has_timed_out;
             let has_withstood = ended.has_passed() || is_left_to_check;
-            if !self.judge(turn, &format!("`{point}`")).await? || !has_withstood {
+            let after = format!("`{point}`");
+            if !self.judge(turn, &after).await? || !has_withstood {
+                break;
+            }
+            // The next fault could erase harm that is still to come, such as a retry that waits in
+            // a node's memory. After the last point, `finish` waits.
+            let is_screening = matches!(self.config.sweep, Sweep::Screening { .. });
+            let waits = !is_screening && turn + 1 < faults.len();
+            if waits && !self.check_for_late_harm(turn, &after).await? {
                 break;
             }
         }

@@ -2,10 +2,15 @@
 //! (Meiklejohn et al., SoCC 2021) and Rainmaker (Chen et al., NSDI 2023).
 //!
 //! A first run has no faults, and its messages give the *points*. Further runs try them in
-//! *batches*, which share one start of the system. They also share one long wait for late harm. A
-//! batch ends at its first violation. The point that caused it is then found and tried alone, so
-//! that the run which is reported has a single fault, and the rest go to another batch. Only the
-//! first run and those that are reported are kept.
+//! *batches*, which share one start of the system. A batch ends at its first violation. The point
+//! that caused it is then found and tried alone, so that the run which is reported has a single
+//! fault, and the rest go to another batch. Only the first run and those that are reported are
+//! kept.
+//!
+//! A point counts as tried only after a wait for late harm in which no other fault fires, because
+//! any fault could erase that harm. If the wait is long, it is most of a point's cost. The batches
+//! then only *screen* the points, with one wait at their end, which finds most bugs soon. Each
+//! point that passes is afterwards tried alone.
 
 mod points;
 
@@ -14,36 +19,37 @@ use std::fs;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use labrys_checker::coverage::{self, Coverage, Gap};
-use labrys_checker::observer::applied_faults;
+use labrys_checker::observer::{Observation, applied_faults, observations};
 use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
 use labrys_checker::violation::{Violation, ViolationId};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::shard::Shard;
 use labrys_config::{Sweep, TestConfig, interrupt};
 use labrys_faults::types::{SweepPoint, read_schedule};
+use labrys_history::History;
 use labrys_run::faults::stall_time;
 use labrys_run::parallel::{in_parallel, job_count};
 use labrys_run::recorded::result::{
     RunResult, SWEEP, SweepProgress, UndecidedCheck, completed_ns, verdict_awaiting, violations,
 };
 use labrys_run::recorded::runs;
-use labrys_run::runner::{
-    Experiment, Listener, Message, Perform, Purpose, RunRequest, unless_invalid,
-};
+use labrys_run::runner::{Experiment, Listener, Message, Purpose, RunRequest, unless_invalid};
 use labrys_seed::Seed;
 use labrys_sort::SharedSort as _;
 use labrys_testbed::process::lock;
 
-/// Number of points in the first batches. Each batch pays for a start and for the long wait, which
-/// favours large ones. But most bugs show at the first points, and the other jobs' batches are then
-/// wasted.
+/// Number of points in the first batches. Each batch pays for a start, which favours large ones.
+/// But most bugs show at the first points, and the other jobs' batches are then wasted.
 const FIRST_BATCH: usize = 16;
-/// Maximum number of points in a batch. A larger one would overrun a budget by minutes.
+/// Maximum number of points in a batch. A larger one would keep the other jobs waiting.
 const MAX_BATCH: usize = 64;
+/// The longest wait for late harm that needs no screening. A minute of an idle service in Python
+/// takes 0.7 s of CPU time, which is less than a second try of the point would.
+const SHORT_WAIT: Duration = Duration::from_secs(60);
 
 /// Which part of a sweep is performed, and how.
 #[derive(Clone)]
@@ -52,7 +58,7 @@ pub struct SweepLimits {
     pub jobs: Option<u64>,
     /// The part of the points that this machine tries.
     pub shard: Shard,
-    /// No batch starts after this time, except for the first ones.
+    /// When the budget ends. Batches are interrupted then, and no further run starts.
     pub deadline: Option<Instant>,
     /// Returns whether the sweep goes on after a violation.
     pub goes_on_after: Arc<dyn Fn(&ViolationId) -> bool + Send + Sync>,
@@ -78,8 +84,9 @@ pub struct Sweeper<'a> {
     pub config: &'a TestConfig,
     /// The part of the sweep to perform.
     pub limits: &'a SweepLimits,
-    /// Performs a single run, without a sweep or the verification of a fix.
-    pub perform: Perform<'a>,
+    /// Performs a single run, without a sweep or the verification of a fix. The run is interrupted
+    /// at the given time.
+    pub perform: &'a (dyn Fn(&RunRequest, Option<Instant>, Listener<'_>) -> RunResult + Sync),
     /// Receives the progress, and the messages of the runs.
     pub listener: Listener<'a>,
 }
@@ -88,6 +95,8 @@ pub struct Sweeper<'a> {
 #[derive(Default)]
 struct State {
     pending: VecDeque<SweepPoint>,
+    /// The points that have fired in a screening, and are still to be tried alone.
+    screened: Vec<SweepPoint>,
     tried: u64,
     missed: Vec<SweepPoint>,
     /// The runs that are kept, because they are not valid.
@@ -116,11 +125,20 @@ impl State {
         self.reported.iter().flat_map(of_run).collect()
     }
 
+    /// Returns the number of points whose fault has fired.
+    fn fired(&self) -> u64 {
+        self.tried + self.screened.len() as u64
+    }
+
+    fn left(&self) -> u64 {
+        (self.pending.len() + self.screened.len()) as u64
+    }
+
     fn swept(&self) -> SweepProgress {
         let mut swept = SweepProgress {
             tried: self.tried,
             missed: self.missed.len() as u64,
-            left: self.pending.len() as u64,
+            left: self.left(),
             ..SweepProgress::default()
         };
         for coverage in self.verdicts.iter().filter_map(|verdict| verdict.coverage.as_ref()) {
@@ -133,7 +151,7 @@ impl State {
 impl Sweeper<'_> {
     /// Returns the result of the worst run, with the violations of all.
     pub fn sweep(&self) -> Result<RunResult> {
-        let first = (self.perform)(self.request, self.listener);
+        let first = (self.perform)(self.request, None, self.listener);
         let Ok(directory) = first.directory() else { return Ok(first) };
         let passed = verdict_awaiting(&directory, SWEEP)?;
         let mut state = State::default();
@@ -232,14 +250,15 @@ impl Sweeper<'_> {
         )?;
         let out = tempfile::tempdir_in(first.internal())?;
         self.try_pending(FIRST_BATCH..=MAX_BATCH, out.path(), state)?;
-        // Retry missed points alone, on a fresh system. Earlier points can prevent a message, e.g.
-        // by filling a cache.
+        // Retry missed points alone too, on a fresh system. Earlier points can prevent a message,
+        // e.g. by filling a cache.
         if state.pending.is_empty()
-            && state.missed.len() as u64 <= state.tried
+            && state.missed.len() as u64 <= state.fired()
             && self.goes_on(state)
             && !self.is_out_of_time()
         {
             state.pending.extend(state.missed.drain(..));
+            state.pending.extend(state.screened.drain(..));
             self.try_pending(1..=1, out.path(), state)?;
         }
         Ok(())
@@ -253,23 +272,24 @@ impl Sweeper<'_> {
         state: &mut State,
     ) -> Result<()> {
         let mut size = *sizes.start();
-        while !state.pending.is_empty() && self.goes_on(state) {
+        while !state.pending.is_empty() && self.goes_on(state) && !self.is_out_of_time() {
             let jobs =
                 job_count(self.limits.jobs, state.pending.len().div_ceil(*sizes.start()) as u64)
                     as usize;
             let next: Vec<_> = state.pending.iter().take(size * jobs).cloned().collect();
             let batches: Vec<_> = next.chunks(next.len().div_ceil(jobs)).collect();
             for (batch, result) in batches.iter().zip(self.perform_batches(&batches, out, state)) {
-                // An interrupted batch may have ended before it was judged, so count it only if it
-                // is invalid.
-                if self.goes_on(state) || result.is(Validity::Invalid) {
+                // An interrupted batch may have ended before it was judged.
+                let is_judged = result.is(Validity::Valid) || !self.is_out_of_time();
+                if result.is(Validity::Invalid) || (is_judged && self.goes_on(state)) {
                     self.account_for(batch, &result, state)?;
+                } else if !is_judged
+                    && let Ok(history) = result.directory().and_then(|run| run.read_history())
+                {
+                    self.count_points(batch, &history, state);
                 }
             }
             size = (2 * size).min(*sizes.end());
-            if self.is_out_of_time() {
-                break;
-            }
         }
         Ok(())
     }
@@ -278,11 +298,24 @@ impl Sweeper<'_> {
         self.limits.deadline.is_some_and(|deadline| Instant::now() >= deadline)
     }
 
+    /// Returns whether a run of these points only screens them.
+    fn screens(&self, points: &[SweepPoint]) -> bool {
+        points.len() > 1
+            && self.config.has_finally()
+            && self.config.late_work_timeout() > SHORT_WAIT
+    }
+
+    fn config_for(&self, points: &[SweepPoint]) -> TestConfig {
+        let sweep = if self.screens(points) {
+            Sweep::Screening { screening: points.to_vec() }
+        } else {
+            Sweep::Points(points.to_vec())
+        };
+        TestConfig { sweep, ..self.config.clone() }
+    }
+
     fn request_for(&self, points: &[SweepPoint], out: PathBuf, purpose: Purpose) -> RunRequest {
-        self.request.related(
-            &TestConfig { sweep: Sweep::Points(points.to_vec()), out, ..self.config.clone() },
-            purpose,
-        )
+        self.request.related(&TestConfig { out, ..self.config_for(points) }, purpose)
     }
 
     /// Performs all `batches` at once, and tells their progress.
@@ -300,10 +333,11 @@ impl Sweeper<'_> {
                     let file = RunDirectory::open(run).ok()?.schedule();
                     Some(read_schedule(&file).ok()?.len() as u64)
                 };
-                let done = state.tried + state.missed.len() as u64;
+                let done = state.fired() + state.missed.len() as u64;
+                let doing = if self.screens(batches[0]) { "screening" } else { "sweeping" };
                 let now = done + lock(&running).iter().filter_map(count).sum::<u64>();
                 (self.listener)(Message::Progress(format!(
-                    "sweeping: {now} of {} points",
+                    "{doing}: {now} of {} points",
                     done + state.pending.len() as u64
                 )));
             }
@@ -317,9 +351,44 @@ impl Sweeper<'_> {
                     out.join(job.to_string()),
                     Purpose::Experiment(Experiment::default()),
                 ),
+                self.limits.deadline,
                 &listener,
             )
         })
+    }
+
+    /// Counts the points of a batch that its `history` has reached. Returns those that have fired,
+    /// each with its time.
+    fn count_points(
+        &self,
+        batch: &[SweepPoint],
+        history: &History,
+        state: &mut State,
+    ) -> Vec<(SweepPoint, u64)> {
+        let faults = applied_faults(history);
+        let was_stopped = (self.is_out_of_time() || interrupt::received().is_some())
+            && observations(history)
+                .any(|(_, seen)| matches!(seen, Observation::StoppedEarly { .. }));
+        let mut fired = Vec::new();
+        for (number, (point, fault)) in (1..).zip(batch.iter().zip(&faults)) {
+            let has_fired = fault.took_effect == Some(true);
+            if has_fired {
+                fired.push((point.clone(), fault.began_ns));
+            }
+            // The stop may have come before its message, or before its late harm.
+            if was_stopped && number == faults.len() {
+                break;
+            }
+            state.pending.retain(|other| other != point);
+            if !has_fired {
+                state.missed.push(point.clone());
+            } else if self.screens(batch) {
+                state.screened.push(point.clone());
+            } else {
+                state.tried += 1;
+            }
+        }
+        fired
     }
 
     /// Counts the points that a batch has tried, and reports what is new in its `result`.
@@ -332,17 +401,7 @@ impl Sweeper<'_> {
         let run = result.directory()?;
         let history = run.read_history()?;
         let verdict = run.read_verdict()?;
-        let mut fired = Vec::new();
-        let faults = applied_faults(&history);
-        for (point, fault) in batch.iter().zip(&faults) {
-            state.pending.retain(|other| other != point);
-            if fault.took_effect == Some(true) {
-                state.tried += 1;
-                fired.push((point.clone(), fault.began_ns));
-            } else {
-                state.missed.push(point.clone());
-            }
-        }
+        let fired = self.count_points(batch, &history, state);
         let before = |end_ns: u64| {
             let earlier = fired.iter().filter(|(_, began_ns)| *began_ns <= end_ns);
             earlier.map(|(point, _)| point.clone()).collect::<Vec<_>>()
@@ -379,7 +438,7 @@ impl Sweeper<'_> {
         );
         state.verdicts.push(verdict);
         anyhow::ensure!(
-            !faults.is_empty() || !self.goes_on(state),
+            !applied_faults(&history).is_empty() || !self.goes_on(state) || self.is_out_of_time(),
             "a run of the sweep ended before its first fault: {result}"
         );
         if run.path().exists() {
@@ -408,7 +467,8 @@ impl Sweeper<'_> {
             if let [point] = points {
                 note(format!("trying alone: {point}"));
             }
-            self.reproduce(points, &self.config.out, Purpose::Test, &shows)
+            let run = self.reproduce(points, &self.config.out, Purpose::Test, &shows)?;
+            anyhow::Ok(run.map(|run| (points.to_vec(), run)))
         };
         let last = &suspects[suspects.len().saturating_sub(1)..];
         let mut confirmed = confirm(last)?;
@@ -418,10 +478,16 @@ impl Sweeper<'_> {
             let fewest = self.bisect(suspects, out.path(), &shows)?;
             confirmed = confirm(if fewest.len() < suspects.len() { fewest } else { batch })?;
         }
-        let run = if let Some(run) = confirmed {
+        let run = if let Some((points, run)) = confirmed {
+            if let [point] = &points[..]
+                && state.screened.contains(point)
+            {
+                state.screened.retain(|other| other != point);
+                state.tried += 1;
+            }
             run
         } else {
-            let config = TestConfig { sweep: Sweep::Points(batch.to_vec()), ..self.config.clone() };
+            let config = self.config_for(batch);
             RunResult { run_directory: Some(runs::keep(&config, result)?), ..result.clone() }
         };
         state.reported.pop();
@@ -457,7 +523,7 @@ impl Sweeper<'_> {
         purpose: Purpose,
         shows: &dyn Fn(&RunResult) -> bool,
     ) -> Result<Option<RunResult>> {
-        if points.is_empty() || interrupt::received().is_some() {
+        if points.is_empty() || interrupt::received().is_some() || self.is_out_of_time() {
             return Ok(None);
         }
         let listener = |message| {
@@ -465,7 +531,10 @@ impl Sweeper<'_> {
                 (self.listener)(message)
             }
         };
-        let run = (self.perform)(&self.request_for(points, out.to_owned(), purpose), &listener);
+        // One point may overrun the budget, so that its violation gets a run that replays.
+        let deadline = if points.len() == 1 { None } else { self.limits.deadline };
+        let request = self.request_for(points, out.to_owned(), purpose);
+        let run = (self.perform)(&request, deadline, &listener);
         if shows(&run) {
             return Ok(Some(run));
         }
@@ -484,18 +553,22 @@ impl Sweeper<'_> {
                 "the roles have sent no messages over TCP at which to inject a fault. Choose \
                  other faults with --nemesis",
             ))
-        } else if state.missed.len() as u64 > state.tried {
+        } else if state.left() > 0 && self.is_out_of_time() {
+            Some((
+                UnknownKind::Limit,
+                "the budget is spent. Raise it, or add jobs or shards. If your service does no \
+                 work late, lower --recovery-timeout, which each point waits for",
+            ))
+        } else if state.missed.len() as u64 > state.fired() {
             Some((
                 UnknownKind::NothingTested,
                 "most messages of the first run were not sent again, so their faults did not \
                  fire. Make the driver do the same each time, or choose other faults with \
                  --nemesis",
             ))
-        } else if !state.pending.is_empty() && self.is_out_of_time() {
-            Some((UnknownKind::Limit, "the budget is spent. Raise it, or add jobs or shards"))
         } else if state.has_error
             || state.reported.iter().any(|run| !run.is(Validity::Invalid))
-            || !state.pending.is_empty()
+            || state.left() > 0
         {
             Some((UnknownKind::Interrupted, "it has ended early"))
         } else {
@@ -552,8 +625,7 @@ impl Sweeper<'_> {
         if self.config.has_finally() {
             let wait = humantime::format_duration(self.config.late_work_timeout());
             not_checked(format!(
-                "violations that appear more than {wait} after a fault (--recovery-timeout), or \
-                 that a later fault prevents"
+                "violations that appear more than {wait} after a fault (--recovery-timeout)"
             ));
         }
         for point in &state.missed {

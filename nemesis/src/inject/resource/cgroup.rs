@@ -194,7 +194,11 @@ mod tests {
             let fault = Fault::Resource { target: vec!["n1".to_owned()], fault };
             observed_fault(fault, Effect::LimitPlanned(limit))
         };
-        let run = RunIdentity { schema: 2, run_tag: "t".parse().unwrap(), testbed: serde_json::Value::Null };
+        let run = RunIdentity {
+            schema: 2,
+            run_tag: "t".parse().unwrap(),
+            testbed: serde_json::Value::Null,
+        };
         let outstanding = [(3, fault(&ours)), (4, fault(&theirs))].into();
         let state = JournalState { run: Some(run), outstanding, ..JournalState::default() };
         assert_eq!(
