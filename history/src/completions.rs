@@ -7,9 +7,12 @@
 //! - A read that failed with `not-found` becomes a read of nil.
 //! - `false` from `cas`, `acquire`, `release` or `delete` becomes a failure.
 //! - `true` or `"ok"` from an update becomes an acknowledgement.
-//! - Another result of an update becomes the outcome to which the user maps it with `--outcome`.
+//! - Another result of an update becomes the outcome to which the user maps it with `--outcome`. So
+//!   does the result of a read, if it is a standard code that nobody wrote.
 //!
 //! Any other result stays, and the checker refuses it unless the model reads it.
+
+use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
@@ -41,6 +44,7 @@ pub(crate) fn match_all(raw: &mut RawEvents, options: &ReadOptions) -> Result<Sh
             && !can_be_transaction(&event.f, &event.value)
     };
     let keeps_names = options.literal || raw.events.iter().any(is_plain);
+    let codes = codes_in_results(&raw.events, options);
     let mut shapes = Shapes::default();
     let mut open: FxHashMap<Process, usize> = FxHashMap::default();
     for (position, origin) in raw.origins.iter().enumerate() {
@@ -66,6 +70,15 @@ pub(crate) fn match_all(raw: &mut RawEvents, options: &ReadOptions) -> Result<Sh
         apply_outcome(event, options);
         shapes.add(invocation, Some(event), origin, is_late, options);
         match_result(invocation, event, options).map_err(error)?;
+        if !codes.is_empty()
+            && event.kind == EventKind::Ok
+            && only_returns(&event.f)
+            && let Some(&outcome) = codes
+                .get(&event.value.as_name().map_or_else(|| event.value.to_string(), str::to_owned))
+        {
+            event.value = Value::Nil;
+            set_outcome(event, outcome, options);
+        }
     }
     let mut pending: Vec<_> = open.into_values().collect();
     pending.sort_unstable();
@@ -75,6 +88,24 @@ pub(crate) fn match_all(raw: &mut RawEvents, options: &ReadOptions) -> Result<Sh
         shapes.add(&raw.events[position], None, raw.origins[position], false, options);
     }
     Ok(shapes)
+}
+
+/// Returns the standard codes that the user maps to something other than a success, and that nobody
+/// wrote. As the result of a read, each stands for its outcome.
+fn codes_in_results(events: &[Event], options: &ReadOptions) -> BTreeMap<String, Outcome> {
+    let mut codes = options.outcomes.clone();
+    codes.retain(|text, outcome| {
+        let is_success = matches!(outcome, Outcome::Invoke | Outcome::Return | Outcome::Ok);
+        if is_success || Outcome::of_code(text).is_none() {
+            return false;
+        }
+        let mut updates = events.iter().filter(|one| is_invocation(one) && !only_returns(&one.f));
+        !updates.any(|Event { value, .. }| {
+            let parts = value.as_sequence().unwrap_or(std::slice::from_ref(value));
+            parts.iter().any(|part| code(part) == *text)
+        })
+    });
+    codes
 }
 
 fn is_empty_list(value: &Value) -> bool {

@@ -108,7 +108,7 @@ impl<'t> Object<'t> {
         let is_porcupine_event = has("ClientId") && has_all(&["kind", "id"]);
         let has_input = has_all(&["input"]) || has_all(&["request"]);
         let is_porcupine_operation = has_all(&["call", "return"]) && has_input && !has_all(&["op"]);
-        if is_event || is_torn_event || has(LOST) || has(crate::header::FIELD) {
+        if is_event || is_torn_event || has(LOST) {
             Format::JsonLines
         } else if is_porcupine_event || is_porcupine_operation || has("Input") {
             Format::Porcupine

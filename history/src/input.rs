@@ -1,6 +1,6 @@
 //! [`Input`]: the text of the files of a history, before it is parsed.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io::Read;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use memchr::{memchr_iter, memrchr};
 
 use crate::ReadOptions;
 use crate::detect::start_of_content;
-use crate::header::{Section, VERSION, have_same_parts, sections};
+use crate::marks::{PART_FIELD, Section, VERSION, sections};
 use crate::read_error::{Location, ReadError};
 use crate::unpack::{check_is_text, decode_utf_16, decompress};
 
@@ -67,7 +67,7 @@ pub struct Input {
 pub(crate) struct LoadedFile {
     pub(crate) name: PathBuf,
     pub(crate) range: Range<usize>,
-    /// Its content, without leading comments and headers.
+    /// Its content, without leading comments.
     pub(crate) sections: Vec<Section>,
 }
 
@@ -103,13 +103,13 @@ impl Input {
         &self.text
     }
 
-    /// Returns the text of the file that has `offset`, between its headers and without its leading
-    /// comments.
+    /// Returns the text of the file that has `offset`, as far as it belongs to one part, and without
+    /// its leading comments.
     #[must_use]
     pub fn file_at(&self, offset: usize) -> &[u8] {
         let mut sections = self.file_with(offset).into_iter().flat_map(|file| &file.sections);
         let section =
-            sections.find(|section| section.range.end >= offset && !section.is_blank(&self.text));
+            sections.find(|section| section.range.end > offset && !section.is_blank(&self.text));
         section.map_or(&[], |section| &self.text[section.range.clone()])
     }
 
@@ -145,6 +145,10 @@ impl Input {
             return Err(too_large());
         }
         let text = decode_utf_16(content).map_err(malformed)?;
+        self.push(text, file)
+    }
+
+    fn push(&mut self, text: Vec<u8>, file: &Path) -> Result<(), ReadError> {
         let start = self.text.len();
         if start == 0 {
             self.text = text;
@@ -152,34 +156,70 @@ impl Input {
             self.text.extend(text);
         }
         let end = self.text.len();
-        let sections = sections(&self.text, start + start_of_content(&self.text[start..])..end);
-        if let Some(newer) = sections.iter().find(|section| section.version > VERSION) {
-            return Err(ReadError::NewerVersion { file: file.to_owned(), version: newer.version });
+        let content = start + start_of_content(&self.text[start..])..end;
+        let position = self.files.len();
+        self.files.push(LoadedFile {
+            name: file.to_owned(),
+            range: start..end,
+            sections: Vec::new(),
+        });
+        let sections = sections(&self.text, content).map_err(|offset| ReadError::Malformed {
+            location: self.location(offset),
+            message: format!("expected one whole event on each line, because `{PART_FIELD}` divides this file into parts"),
+        })?;
+        if let Some(version) = sections.iter().filter_map(|section| section.version).max()
+            && version > VERSION
+        {
+            return Err(ReadError::NewerVersion { file: file.to_owned(), version });
         }
-        self.files.push(LoadedFile { name: file.to_owned(), range: start..end, sections });
+        self.files[position].sections = sections;
         Ok(())
+    }
+
+    /// Returns a copy in which files go on. Each ending is the offset at which a file ends now, and
+    /// the text that follows.
+    ///
+    /// # Errors
+    /// See [`Input::load`].
+    pub fn with_endings(&self, endings: &[(usize, String)]) -> Result<Input, ReadError> {
+        let mut input = Input { is_piped: self.is_piped, ..Input::default() };
+        for LoadedFile { name, range, .. } in &self.files {
+            let mut text = self.text[range.clone()].to_vec();
+            for (_, ending) in
+                endings.iter().filter(|(end, _)| *end == range.end && !range.is_empty())
+            {
+                text.extend(ending.bytes());
+            }
+            input.push(text, name)?;
+        }
+        Ok(input)
     }
 
     /// Returns the part that `options` select, or else the only one.
     pub(crate) fn chosen_part(&self, options: &ReadOptions) -> Result<u32, ReadError> {
-        let sections = || self.files.iter().flat_map(|file| &file.sections);
-        let file = || self.file_with(0).map(|file| file.name.clone()).unwrap_or_default();
         if let Some(part) = options.part {
-            if !sections().any(|section| section.part == part) {
-                return Err(ReadError::NoSuchPart { file: file(), part });
-            }
             return Ok(part);
         }
-        // A recorder that was never used says nothing.
-        let filled = sections().filter(|section| !section.is_blank(&self.text));
-        let parts: BTreeSet<u32> = filled.map(|section| section.part).collect();
+        let mut writers: BTreeMap<u32, usize> = BTreeMap::new();
+        for file in &self.files {
+            let mut in_file: BTreeMap<u32, usize> = BTreeMap::new();
+            for section in file.sections.iter().filter(|section| !section.is_blank(&self.text)) {
+                *in_file.entry(section.part).or_default() += usize::from(section.version.is_some());
+            }
+            for (part, count) in in_file {
+                *writers.entry(part).or_default() += count.max(1);
+            }
+        }
+        let parts: Vec<u32> = writers.keys().copied().collect();
         if parts.len() <= 1 {
             return Ok(parts.first().copied().unwrap_or(1));
         }
-        if !have_same_parts(sections()) {
-            return Err(ReadError::UnmatchedParts { file: file() });
+        let file = self.files[0].name.clone();
+        // The parts of several processes belong together only if each process has all of them.
+        if writers.values().min() != writers.values().max() {
+            return Err(ReadError::UnmatchedParts { file });
         }
-        Err(ReadError::SeveralParts { file: file(), parts: parts.into_iter().collect() })
+        Err(ReadError::SeveralParts { file, parts })
     }
 
     /// Returns the position of a byte of the text.

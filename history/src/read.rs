@@ -16,17 +16,17 @@ use crate::diagnostic::{Diagnostic, visible};
 use crate::edn::Parser;
 use crate::event::MISSING;
 use crate::foreign::{ForeignEvent, Recorded};
-use crate::header::Section;
 use crate::input::{File, Input};
 use crate::json::{parse_value, too_deep};
+use crate::marks::Section;
 use crate::options::is_same_name;
 use crate::order::{Origin, RawEvents};
 use crate::read_error::{ReadError, Warning};
 use crate::record::{Content, Interpreter, Used, intervals};
 use crate::times::{self, Time};
 use crate::{
-    Event, EventKind, Format, History, MAX_DEPTH, OrderBy, Process, ReadOptions, Refusal, Source,
-    Text, Value, completions, drain, functions, keys, normalize,
+    Event, EventKind, Format, History, MAX_DEPTH, OpenCell, OrderBy, Process, ReadOptions, Refusal,
+    Source, Text, Value, completions, drain, functions, keys, normalize,
 };
 
 /// A history and the warnings from reading it.
@@ -38,9 +38,9 @@ pub struct ReadReport {
     pub warnings: Vec<Warning>,
     /// The format of the file.
     pub format: Format,
-    /// The version in the file's header, or 1 if it has none. Of several, the oldest.
+    /// The version on its first event, or 1 if that has none.
     pub version: u32,
-    /// Whether every event is on line `index + 1` after the [`Source::header_lines`].
+    /// Whether every event is on line `index + 1`.
     pub lines_are_events: bool,
 }
 
@@ -108,13 +108,13 @@ impl Input {
         let mut reader = Reader::new(self, options, &used);
         let mut format = options.format;
         let sections = self.sections_of(self.chosen_part(options)?);
+        let version = sections.first().and_then(|(_, section)| section.version).unwrap_or(1);
         reader.files = self.files.iter().map(|file| file.range.start).collect();
         for &(position, section) in &sections {
             let file = &self.files[position].name;
             reader.open(position, section.range.clone());
             let detected = match format {
                 Some(format) => format,
-                None if section.version > 1 => Format::JsonLines,
                 None => detect(&self.text[reader.range.clone()], file)
                     .map_err(|message| ReadError::UnknownFormat { file: file.clone(), message })?,
             };
@@ -127,6 +127,12 @@ impl Input {
                 } else {
                     self.syntax_error(error)
                 });
+            }
+            if matches!(detected, Format::JepsenLog | Format::Awdit) {
+                reader
+                    .source
+                    .open_cells
+                    .extend(OpenCell::last_word(&self.text[..section.range.end]));
             }
         }
         let format = format.unwrap_or(Format::JsonLines);
@@ -142,12 +148,16 @@ impl Input {
         }
         let order_by = order_by.map_err(|error| self.refused(error))?;
         let Reader { raw, mut source, warnings, .. } = reader;
-        let start = match sections.first() {
-            Some((_, first)) if first.version > 1 => first.range.start,
-            Some(_) | None => 0,
-        };
-        source.header_lines = memchr_iter(b'\n', &self.text[..start]).count() as u64;
-        let lines_are_events = self.files.len() == 1 && self.lines_are_events(&raw, start);
+        for cell in &mut source.open_cells {
+            let events = raw.events.iter().zip(&raw.origins);
+            let of_row = events.filter(|(_, origin)| origin.offset == cell.row);
+            cell.events = of_row.map(|(event, _)| event.index).collect();
+        }
+        if format == Format::JepsenLog {
+            // Most lines of a log are no operations.
+            source.open_cells.retain(|cell| !cell.events.is_empty());
+        }
+        let lines_are_events = self.files.len() == 1 && self.lines_are_events(&raw);
         let history = History::new(raw.events).map_err(|(position, problem)| {
             let location = self.location(raw.origins[position].offset);
             ReadError::Inconsistent { location, problem }
@@ -161,7 +171,7 @@ impl Input {
             history: history.ordered_by(order_by).with_source(source),
             warnings: warnings.into_iter().map(warning).collect(),
             format,
-            version: sections.iter().map(|(_, section)| section.version).min().unwrap_or(1),
+            version,
         };
         Ok((report, raw.origins))
     }
@@ -182,11 +192,9 @@ impl Input {
         sections
     }
 
-    /// Returns whether the lines from the offset `start` are the events, in the order of their
-    /// indices.
-    fn lines_are_events(&self, raw: &RawEvents, start: usize) -> bool {
-        let newlines = memchr_iter(b'\n', &self.text[start..]);
-        let starts = std::iter::once(start).chain(newlines.map(|newline| start + newline + 1));
+    fn lines_are_events(&self, raw: &RawEvents) -> bool {
+        let starts =
+            std::iter::once(0).chain(memchr_iter(b'\n', &self.text).map(|newline| newline + 1));
         let mut lines = (0..).zip(starts);
         raw.events
             .iter()

@@ -84,9 +84,6 @@ pub enum ReadError {
         file.display()
     )]
     UnmatchedParts { file: PathBuf },
-    /// The file lacks the part that was chosen.
-    #[error("{}: there is no part {part}. Remove --part to check all", file.display())]
-    NoSuchPart { file: PathBuf, part: u32 },
     /// The content violates its format.
     #[error("{location}: {message}")]
     Malformed { location: Location, message: String },

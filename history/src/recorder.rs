@@ -201,6 +201,9 @@ impl State {
     fn append(&mut self, event: &Event) -> Result<(), RecordError> {
         self.validator.accept(event)?;
         serde_json::to_writer(&mut self.buffer, event).expect("every event has a form in JSON");
+        if self.events == 0 {
+            crate::marks::add_version(&mut self.buffer);
+        }
         self.buffer.push(b'\n');
         (self.events, self.last_time_ns) = (event.index + 1, event.time_ns);
         Ok(())

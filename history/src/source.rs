@@ -1,6 +1,6 @@
 //! [`Source`]: the facts about a history's file that affect its verdict.
 
-use crate::{Event, Format, History, Notation, OrderBy, Text, Value};
+use crate::{Event, Format, History, Notation, OpenCell, OrderBy, Text, Value};
 
 /// What a reader learned about a history besides its events. The default describes a history that
 /// was recorded in this process.
@@ -8,8 +8,6 @@ use crate::{Event, Format, History, Notation, OrderBy, Text, Value};
 pub struct Source {
     /// The format of the file.
     pub format: Option<Format>,
-    /// The number of lines before the first event: its header, and any earlier parts of the file.
-    pub header_lines: u64,
     /// The initial value, if the file states it.
     pub initial: Option<Value>,
     /// Number of events without a time. Their position is used instead.
@@ -31,6 +29,8 @@ pub struct Source {
     /// Parts of the input that could not be represented, one sentence each. If there are any, the
     /// verdict cannot be `valid`.
     pub omissions: Vec<String>,
+    /// The cells at the ends of its files that may be cut off.
+    pub open_cells: Vec<OpenCell>,
     /// What the reader assumed, one sentence each.
     pub assumptions: Vec<String>,
     /// The parts that operations lack, for the checker to refuse if the model needs them: the

@@ -3,7 +3,7 @@
 
 use std::io::{self, BufWriter, Write};
 
-use crate::{Event, Format, History, edn};
+use crate::{Event, Format, History, edn, marks};
 
 /// The buffer size that triggers a write.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -51,6 +51,13 @@ pub fn write_json_lines<'a>(
     events: impl IntoIterator<Item = &'a Event>,
 ) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(CHUNK_BYTES, out);
+    let mut events = events.into_iter();
+    if let Some(first) = events.next() {
+        let mut line = serde_json::to_vec(first)?;
+        marks::add_version(&mut line);
+        line.push(b'\n');
+        out.write_all(&line)?;
+    }
     for event in events {
         serde_json::to_writer(&mut out, event)?;
         out.write_all(b"\n")?;

@@ -54,10 +54,9 @@ pub(crate) fn describe_location(event: u64, inputs: &Inputs<'_>) -> Option<Strin
         let mut later = inputs.history.events().iter().skip_while(|other| other.index <= event);
         later.find(|other| other.process == invocation.process)
     });
-    let line_of = |index: u64| index.saturating_add(inputs.history.source().header_lines + 1);
-    let line = line_of(event);
+    let line = event.saturating_add(1);
     let lines = match completion {
-        Some(completion) => format!("lines {line} and {}", line_of(completion.index)),
+        Some(completion) => format!("lines {line} and {}", completion.index.saturating_add(1)),
         None => format!("line {line}"),
     };
     Some(format!("#{event} is in {lines} of {}.", text::line(file)))

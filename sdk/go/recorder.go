@@ -24,102 +24,60 @@ import (
 type History struct {
 	mutex             sync.Mutex // Keeps lines in event order.
 	file              io.Writer
+	part              int
+	hasEvents         bool
 	start             time.Time
 	free              []int // Idle process IDs.
 	processes         int
 	hasNamedProcesses bool
 }
 
-const header = `{"labrys-history":2}` + "\n"
-
 // Create starts a history in a file. The first one of a process replaces the file. Each further one adds a separate part, which is a
 // history by itself.
 func Create(path string) (*History, error) {
-	file, err := openPart(path)
+	file, part, err := openPart(path)
 	if err != nil {
 		return nil, err
 	}
+	history := &History{file: file, part: part, start: time.Now()}
 	// If Labrys runs this test, it checks the copy.
 	if directory := os.Getenv("LABRYS_HISTORIES"); directory != "" {
 		second, err := os.CreateTemp(directory, "history-*.jsonl")
 		if err != nil {
 			return nil, err
 		}
-		if _, err := second.WriteString(header); err != nil {
-			return nil, err
-		}
-		return &History{file: io.MultiWriter(file, second), start: time.Now()}, nil
+		history.file = io.MultiWriter(file, second)
 	}
-	return &History{file: file, start: time.Now()}, nil
-}
-
-// fileParts is what the recorders of one file share.
-type fileParts struct {
-	count   int
-	current int // The part that the last header of the file has announced.
+	return history, nil
 }
 
 var (
-	partsMutex  sync.Mutex // Guards partsOfPath and its values.
-	partsOfPath = map[string]*fileParts{}
+	partsMutex  sync.Mutex
+	partsOfPath = map[string]int{} // How many recorders this process has created for each file.
 )
 
-// filePart writes whole lines to one part of a file.
-type filePart struct {
-	file   *os.File
-	parts  *fileParts
-	number int
-}
-
-func openPart(path string) (*filePart, error) {
+// openPart opens a file for appending, and returns the number of its next part.
+func openPart(path string) (*os.File, int, error) {
 	partsMutex.Lock()
 	defer partsMutex.Unlock()
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o666)
 	if err != nil {
-		return nil, err
-	}
-	status, err := file.Stat()
-	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	if path, err = filepath.Abs(path); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	// A pipe behind /dev/stdout has no real path.
 	if realPath, err := filepath.EvalSymlinks(path); err == nil {
 		path = realPath
 	}
-	isFile := status.Mode().IsRegular()
-	// If the test has removed or emptied the file, nothing is left to keep.
-	if partsOfPath[path] == nil || isFile && status.Size() == 0 {
-		if err := os.WriteFile(path, []byte(header), 0o666); err != nil {
-			return nil, err
+	if partsOfPath[path] == 0 {
+		if err := os.WriteFile(path, nil, 0o666); err != nil {
+			return nil, 0, err
 		}
-		partsOfPath[path] = &fileParts{current: 1}
 	}
-	parts := partsOfPath[path]
-	parts.count++
-	part := &filePart{file: file, parts: parts, number: parts.count}
-	return part, part.announce()
-}
-
-// announce writes the part's header, unless the file ends in this part. The caller holds partsMutex.
-func (part *filePart) announce() error {
-	if part.parts.current == part.number {
-		return nil
-	}
-	part.parts.current = part.number
-	_, err := fmt.Fprintf(part.file, `{"labrys-history":2,"part":%d}`+"\n", part.number)
-	return err
-}
-
-func (part *filePart) Write(line []byte) (int, error) {
-	partsMutex.Lock()
-	defer partsMutex.Unlock()
-	if err := part.announce(); err != nil {
-		return 0, err
-	}
-	return part.file.Write(line)
+	partsOfPath[path]++
+	return file, partsOfPath[path], nil
 }
 
 // Fields are the extra fields of an invocation. The field "process" names the client; by default, Labrys assigns numbers.
@@ -244,7 +202,7 @@ func reasonOf(reasons []any) any {
 
 func (op *Pending) set(name string, value any) {
 	switch name {
-	case "index", "time_ns", "process", "kind", "f", "key", "value", "error":
+	case "index", "time_ns", "process", "kind", "f", "key", "value", "error", "labrys-history", "labrys-part":
 	default:
 		if !strings.HasPrefix(name, "$") {
 			op.fields[op.encode(name)] = op.encode(value)
@@ -283,6 +241,13 @@ func (op *Pending) refuse(problem string) {
 }
 
 func (history *History) write(members string) {
+	if history.part > 1 {
+		members += `,"labrys-part":` + strconv.Itoa(history.part)
+	}
+	if !history.hasEvents {
+		members += `,"labrys-history":2`
+	}
+	history.hasEvents = true
 	if _, err := fmt.Fprintf(history.file, "{\"time_ns\":%d,%s}\n", time.Since(history.start).Nanoseconds(), members); err != nil {
 		panic(err)
 	}

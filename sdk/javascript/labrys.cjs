@@ -3,14 +3,13 @@
 
 const fs = require("node:fs");
 
-const RESERVED = ["index", "time_ns", "process", "kind", "f", "key", "value", "error"];
+const RESERVED = ["index", "time_ns", "process", "kind", "f", "key", "value", "error", "labrys-history", "labrys-part"];
 const COUNTER_UPDATE = /^(add|incr|increment|decr|decrement)$/i;
 const MAX_DEPTH = 100;
 const HALF_OF_A_PAIR = /\p{Surrogate}/gu;
-const HEADER = '{"labrys-history":2}\n';
 
-// For each file, the `count` of its parts, and the `current` one that its last header has announced. Test runners such as Jest load this
-// module again for each test file, with new globals, but all of those share `fs`.
+// How many recorders this process has created for each file. Test runners such as Jest load this module again for each test file, with new
+// globals, but all of those share `fs`.
 const partsOfPath = (fs[Symbol.for("labrys.parts")] ??= new Map());
 
 // Records operations to a file. Events are written unbuffered, so a process crash loses none.
@@ -19,32 +18,24 @@ const partsOfPath = (fs[Symbol.for("labrys.parts")] ??= new Map());
 //
 // What cannot be recorded throws a TypeError. It also marks the file as incomplete, in case the test catches that error.
 class History {
-  #path;
-  #copy;
-  #parts;
-  #part;
+  #paths;
+  #part; // The member that names the part, unless it is the first.
+  #version = ',"labrys-history":2'; // Only the first event has it.
   #free = []; // Idle process IDs.
   #processes = 0;
   #hasNamedProcesses = false;
 
   constructor(path) {
     fs.appendFileSync(path, "");
-    this.#path = fs.realpathSync(path);
-    const status = fs.statSync(path);
-    // If the test has removed or emptied the file, nothing is left to keep.
-    if (!partsOfPath.has(this.#path) || (status.isFile() && status.size === 0)) {
-      fs.writeFileSync(path, HEADER);
-      partsOfPath.set(this.#path, { count: 0, current: 1 });
-    }
-    this.#parts = partsOfPath.get(this.#path);
-    this.#part = ++this.#parts.count;
-    this.#append("");
+    const realPath = fs.realpathSync(path);
+    const part = (partsOfPath.get(realPath) ?? 0) + 1;
+    partsOfPath.set(realPath, part);
+    if (part === 1) fs.writeFileSync(path, "");
+    this.#part = part > 1 ? `,"labrys-part":${part}` : "";
+    this.#paths = [realPath];
     // If Labrys runs this test, it checks the copy.
     const directory = process.env.LABRYS_HISTORIES;
-    if (directory) {
-      this.#copy = `${directory}/history-${require("node:crypto").randomUUID()}.jsonl`;
-      fs.writeFileSync(this.#copy, HEADER);
-    }
+    if (directory) this.#paths.push(`${directory}/history-${require("node:crypto").randomUUID()}.jsonl`);
   }
 
   // Runs `body` as one operation, and returns what it returns. If `body` throws, the outcome is unknown.
@@ -101,16 +92,9 @@ class History {
   }
 
   #write(members) {
-    const line = `{"time_ns":${Math.round(performance.now() * 1e6)},${members}}\n`;
-    this.#append(line);
-    if (this.#copy) fs.appendFileSync(this.#copy, line);
-  }
-
-  // Adds `line` to this recorder's part.
-  #append(line) {
-    const header = this.#parts.current === this.#part ? "" : `{"labrys-history":2,"part":${this.#part}}\n`;
-    fs.appendFileSync(this.#path, header + line);
-    this.#parts.current = this.#part;
+    const line = `{"time_ns":${Math.round(performance.now() * 1e6)},${members}${this.#part}${this.#version}}\n`;
+    this.#version = "";
+    for (const path of this.#paths) fs.appendFileSync(path, line);
   }
 
   #checked(f, action) {

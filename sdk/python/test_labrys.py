@@ -82,8 +82,7 @@ class Recorded(unittest.TestCase):
         first, self.history = self.history, History(self.path)
         self.use(Register(is_stale=False))
         self.assertEqual([validity(history, None) for history in (first, self.history, self.path)], ["invalid", "valid", "invalid"])
-        os.remove(self.path)
-        self.assertEqual(History(self.path).part, 1)
+        self.assertEqual(validity(History(self.path), "register"), "unknown")
 
     def test_a_failed_write_must_not_be_visible(self):
         with self.history.operation("write", "x", 1) as op:

@@ -56,8 +56,7 @@ fn records_the_scenario(line: &str, also_refused: &[&str]) {
     ]);
     let files = ["scenario.jsonl", "named.jsonl"]
         .map(|name| fs::read_to_string(directory.join(name)).unwrap());
-    assert!(files.iter().all(|file| file.lines().next() == Some(labrys_history::HEADER)));
-    let lines = files.iter().flat_map(|file| file.lines().skip(1));
+    let lines = files.iter().flat_map(|file| file.lines());
     let without_times: Vec<&str> = lines.map(|line| line.split_once(',').unwrap().1).collect();
     assert_eq!(without_times, SCENARIO.lines().collect::<Vec<_>>());
     crate::common::run(directory, "convert scenario.jsonl copy.jsonl --ignore-field *")

@@ -5,6 +5,7 @@ mod common;
 
 mod check;
 mod convert;
+mod doubts;
 mod parts;
 #[cfg(target_os = "linux")]
 mod unknown_keys;

@@ -1,8 +1,8 @@
-//! The header of a history: its version, and the parts that several recorders write to one file.
+//! The version of a history, and the parts that several recorders write to one file.
 
 use std::fs::{self, File};
 
-use labrys_history::{HEADER, ReadOptions, read_bytes, split_parts};
+use labrys_history::{ReadOptions, read_bytes, split_parts};
 
 use crate::common::{INVALID, USAGE, finish, labrys, run};
 
@@ -20,19 +20,21 @@ fn lines(operations: &[(u64, &str, u64)]) -> String {
     operations.iter().map(both).collect()
 }
 
-fn part(number: u32) -> String {
-    format!("{{\"labrys-history\":2,\"part\":{number}}}\n")
+/// Returns `lines` as the recorder with this number writes them.
+fn part(number: u32, lines: &str) -> String {
+    let field = if number > 1 { format!(",\"labrys-part\":{number}") } else { String::new() };
+    lines.replace("}\n", &format!("{field}}}\n")).replacen("}\n", ",\"labrys-history\":2}\n", 1)
 }
 
-/// The first part is valid, and the second has a stale read in lines 11 and 12.
+/// The first part is valid, and the second has a stale read.
 fn two_parts() -> String {
     let valid = lines(&[(0, "write", 1), (0, "read", 1)]);
     let stale = lines(&[(0, "write", 2), (0, "write", 3), (0, "read", 2)]);
-    format!("{HEADER}\n{valid}{}{stale}", part(2))
+    part(1, &valid) + &part(2, &stale)
 }
 
 #[test]
-fn each_part_is_a_history_with_its_own_lines_and_report() {
+fn each_part_is_a_history_with_its_own_report() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     fs::write(directory.join("h.jsonl"), two_parts()).unwrap();
@@ -40,12 +42,12 @@ fn each_part_is_a_history_with_its_own_lines_and_report() {
         .expect_code(INVALID)
         .expect_words(&["r/part-2/index.html", "add --part 2"]);
     run(directory, "check h.jsonl --part 1").expect_code(0);
-    run(directory, "check h.jsonl --part 2")
-        .expect_code(INVALID)
-        .expect_words(&["#4 is in lines 11 and 12"]);
+    run(directory, "check h.jsonl --part 2").expect_code(INVALID).expect_words(&["Stale read"]);
     let file = File::open(directory.join("h.jsonl")).unwrap();
     finish(labrys(directory, "check -").stdin(file)).expect_code(INVALID);
-    run(directory, "check h.jsonl --part 3").expect_one_clear_error(USAGE, &["no part 3"]);
+    let array = format!("[{}]", two_parts().trim().replace('\n', ",\n"));
+    fs::write(directory.join("h.json"), array).unwrap();
+    run(directory, "check h.json").expect_one_clear_error(USAGE, &["one whole event on each line"]);
     run(directory, "convert h.jsonl h.edn").expect_one_clear_error(USAGE, &["--part 1"]);
 }
 
@@ -53,8 +55,8 @@ fn each_part_is_a_history_with_its_own_lines_and_report() {
 fn concatenated_files_are_one_history() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
-    let writer = format!("{HEADER}\n{}", lines(&[(0, "write", 1), (0, "write", 2)]));
-    let reader = format!("{HEADER}\n{}", lines(&[(1, "read", 1)]));
+    let writer = part(1, &lines(&[(0, "write", 1), (0, "write", 2)]));
+    let reader = part(1, &lines(&[(1, "read", 1)]));
     fs::write(directory.join("h.jsonl"), writer + &reader).unwrap();
     run(directory, "check h.jsonl").expect_code(INVALID).expect_words(&["Stale read"]);
     fs::write(directory.join("h.jsonl"), two_parts() + &reader).unwrap();
@@ -62,20 +64,23 @@ fn concatenated_files_are_one_history() {
 }
 
 #[test]
-fn the_version_is_1_without_a_header_and_a_newer_one_is_refused() {
+fn the_version_is_1_without_its_field_and_a_newer_one_is_refused() {
     let events = lines(&[(0, "write", 1)]);
-    let read = |header: &str| {
-        read_bytes(format!("{header}{events}").as_bytes(), "h", &ReadOptions::default())
+    let read = |field: &str| {
+        let text = events.replacen('}', &format!("{field}}}"), 1);
+        read_bytes(text.as_bytes(), "h", &ReadOptions::default())
     };
     assert_eq!(read("").unwrap().version, 1);
-    assert_eq!(read("{ \"labrys-history\": 2 }\r\n").unwrap().version, 2);
-    let error = read("{\"labrys-history\":3,\"new\":true}\n").unwrap_err().to_string();
+    let current = read(", \"labrys-history\": 2").unwrap();
+    assert_eq!((current.version, current.lines_are_events), (2, true));
+    assert_eq!(current.history, read("").unwrap().history);
+    let error = read(",\"labrys-history\":3,\"new\":true").unwrap_err().to_string();
     assert!(error.contains("version 3") && error.contains("Upgrade Labrys"), "{error}");
 }
 
 #[test]
 fn a_file_splits_into_the_histories_of_its_parts() {
-    let text = two_parts() + &part(3) + &part(1) + &lines(&[(0, "read", 1)]);
+    let text = two_parts() + &lines(&[(0, "read", 1)]);
     let files = split_parts(text.clone().into_bytes());
     assert_eq!(files.len(), 2);
     for (number, file) in (1..).zip(files) {

@@ -9,14 +9,15 @@ use anyhow::{Result, anyhow};
 use labrys_checker::transactions::Counterexample;
 use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_checker::{Budget, CheckSpec, Checker, Context, Isolation, Question};
-use labrys_history::{ReadError, ReadReport, Remedy};
+use labrys_history::{History, ReadError, ReadReport, Remedy};
 use labrys_sanitize::text;
 
 use crate::arguments::{command, files_argument, name_of, quoted};
 use crate::error::{Error, usage};
 use crate::files::{Found, FromRun, Origin};
+use crate::infer::Suspect;
 use crate::parts::possible_parts;
-use crate::read::{Refused, budget, read};
+use crate::read::{Parsed, Refused, budget, read};
 use crate::refusal;
 
 /// The limits for checking a history at other levels. They are small, because the result is only a
@@ -67,7 +68,7 @@ impl Check<'_> {
         let mut spec = (self.spec)(found.stored_spec().map_err(usage)?);
         spec.read.part = found.part().or(spec.read.part);
         let started = Instant::now();
-        let mut read = match read(found, &spec)? {
+        let Parsed { report: mut read, input } = match read(found, &spec)? {
             Ok(read) => read,
             Err(refused) => return self.parts_or_refusal(&refused, found, &spec),
         };
@@ -87,8 +88,14 @@ impl Check<'_> {
             finished: from_run.finished,
             ..Context::default()
         };
-        let mut verdict = crate::check_with(&read.history, &spec, self.own_checkers, &context)
+        let check =
+            |history: &History| crate::check_with(history, &spec, self.own_checkers, &context);
+        let mut verdict = check(&read.history)
             .map_err(|error| usage(anyhow!(refusal::of_checker(&error, found, &spec))))?;
+        if let (Some(input), Validity::Invalid) = (&input, verdict.validity) {
+            verdict = Suspect { history: &read.history, input, spec: &spec, check: &check }
+                .confirm(verdict);
+        }
         if let (Some(levels), Validity::Invalid) = (from_run.unclear_levels, verdict.validity) {
             let message = format!(
                 "{}: the transactions are not strictly serializable, but the test asked for {}, \

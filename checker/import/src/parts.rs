@@ -5,7 +5,7 @@ use labrys_checker::CheckSpec;
 use labrys_history::{Event, Format, History, Process, ReadError};
 
 use crate::files::{Found, Origin};
-use crate::read::read;
+use crate::read::{Parsed, read};
 
 /// Returns the files that could be the parts of one history: none, or at least two. Reads those
 /// that are not in the directory of a run, until two are found.
@@ -38,7 +38,7 @@ fn may_be_part(found: &Found, spec: &CheckSpec) -> Option<bool> {
         return Some(true);
     }
     match read(found, spec).ok()? {
-        Ok(report) => Some(!is_whole_test(&report.history, report.format)),
+        Ok(Parsed { report, .. }) => Some(!is_whole_test(&report.history, report.format)),
         // A rotated log can begin with a completion.
         Err(refused) => {
             matches!(refused.error, ReadError::Inconsistent { .. } | ReadError::SeveralParts { .. })

@@ -34,6 +34,13 @@ pub fn memory_limit_bytes(spec: &CheckSpec) -> usize {
     })
 }
 
+/// A history that was read.
+pub struct Parsed {
+    pub report: ReadReport,
+    /// Its text, if that may have to be read again with other endings. Otherwise it is freed.
+    pub input: Option<Arc<Input>>,
+}
+
 /// A file that was loaded, but is no history.
 pub struct Refused {
     pub error: ReadError,
@@ -42,7 +49,7 @@ pub struct Refused {
 
 /// Reads a history within the limits of `spec`. Exceeding a limit gives the exit code of an unknown
 /// verdict, as it does when the checker exceeds one. A file that cannot be loaded is a usage error.
-pub fn read(found: &Found, spec: &CheckSpec) -> Result<Result<ReadReport, Box<Refused>>> {
+pub fn read(found: &Found, spec: &CheckSpec) -> Result<Result<Parsed, Box<Refused>>> {
     let options =
         ReadOptions { memory_limit_bytes: Some(memory_limit_bytes(spec)), ..spec.read.clone() };
     let (sender, receiver) = mpsc::channel();
@@ -52,10 +59,13 @@ pub fn read(found: &Found, spec: &CheckSpec) -> Result<Result<ReadReport, Box<Re
     // The parsers recurse, and are tested with the 8 MiB stack of a main thread.
     std::thread::Builder::new().stack_size(8 << 20).spawn(move || {
         let input = loaded.map_or_else(|| Input::load(&files, &options).map(Arc::new), Ok);
-        let _ =
-            sender.send(input.map(|input| {
-                input.read(&options).map_err(|error| Box::new(Refused { error, input }))
-            }));
+        let _ = sender.send(input.map(|input| match input.read(&options) {
+            Ok(report) if report.history.source().open_cells.is_empty() => {
+                Ok(Parsed { report, input: None })
+            }
+            Ok(report) => Ok(Parsed { report, input: Some(input) }),
+            Err(error) => Err(Box::new(Refused { error, input })),
+        }));
     })?;
     let unknown = |message| Error::Undecided(UnknownKind::Limit, message).into();
     match receiver.recv_timeout(time_limit(spec).max(MIN_READING_TIME)) {

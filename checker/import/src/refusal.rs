@@ -63,8 +63,7 @@ pub fn of_reader(refused: &Refused, found: &Found, spec: &CheckSpec) -> (String,
         | ReadError::Malformed { .. }
         | ReadError::NewerVersion { .. }
         | ReadError::SeveralParts { .. }
-        | ReadError::UnmatchedParts { .. }
-        | ReadError::NoSuchPart { .. } => String::new(),
+        | ReadError::UnmatchedParts { .. } => String::new(),
         ReadError::UnknownFormat { .. } => with_filter(None),
         ReadError::Record { location, remedy: Some(remedy), .. } => {
             let trial = Trial::of(vec![remedy.clone()], input, spec);

@@ -9,7 +9,7 @@ use crate::json::parse_value;
 use crate::read::Reader;
 use crate::record::{Interpreter, Record, Role};
 use crate::value::without_colon;
-use crate::{Value, is_field_name};
+use crate::{Column, OpenCell, Value, is_field_name};
 
 /// The spellings of null in SQL, Clojure, Python, Go and PostgreSQL's COPY.
 pub const NULL_WORDS: [&str; 5] = ["NULL", "nil", "None", "<nil>", r"\N"];
@@ -50,6 +50,8 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let mut interpreter = Interpreter::new(Format::Csv, reader.options, reader.used);
     let mut row = StringRecord::new();
     let mut has_integers = vec![None; header.len()];
+    let mut widest_bytes = 0;
+    let mut last_row = None;
     while table.read_record(&mut row).map_err(|error| diagnostic(&error, start))? {
         let offset = start + row.position().map_or(0, |position| position.byte() as usize);
         check_quotes(&row, separator, offset)?;
@@ -73,9 +75,30 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
             interpreter.add(&mut record, name, value).map_err(&mut error)?;
         }
         reader.push_record(interpreter.interpret(&mut record), offset)?;
+        let cell = row.iter().next_back().unwrap_or_default();
+        widest_bytes = widest_bytes.max(cell.len());
+        let end = start + table.position().byte() as usize;
+        if end == reader.range.end && !matches!(text.last(), Some(b'\n' | b'\r')) {
+            last_row = Some((offset, cell.trim_start().to_owned()));
+        }
     }
-    if !text.ends_with(b"\n") {
-        reader.warn(reader.range.end, "the last row has no line break, so it may be cut off");
+    let Some((row, cell)) = last_row else { return Ok(()) };
+    let end = reader.range.end;
+    reader.warn(end, "the last row has no line break, so it may be cut off");
+    let name = without_colon(header.iter().next_back().unwrap_or_default());
+    let column = match interpreter.role(name) {
+        Some(role) => Column::of(role),
+        None if reader.options.ignores(name) && !reader.options.model_reads(name) => None,
+        None => Some(Column::Extra),
+    };
+    let is_in_quotes = occurrences(&reader.text[row..end], b'"') % 2 == 1;
+    let is_closed = !is_in_quotes && matches!(text.last(), Some(b'"' | b']' | b'}'));
+    if let Some(column) = column
+        && !is_closed
+    {
+        let events = Vec::new();
+        let open = OpenCell { text: cell, column, widest_bytes, is_in_quotes, row, end, events };
+        reader.source.open_cells.push(open);
     }
     Ok(())
 }

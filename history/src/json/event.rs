@@ -9,6 +9,7 @@ use super::value::ValueSeed;
 use super::{LOST, Name};
 use crate::event::{MISSING, process};
 use crate::foreign::Recorded;
+use crate::marks::{PART_FIELD, VERSION, VERSION_FIELD, is_mark};
 use crate::names::Names;
 use crate::{Details, Event, Text, Value};
 
@@ -34,8 +35,9 @@ impl Serialize for Event {
         if let Some(error) = self.error() {
             map.serialize_entry("error", error)?;
         }
-        if self.extra().iter().all(|(name, _)| !FIELDS.contains(&&**name) && !name.starts_with('$'))
-        {
+        let is_reserved =
+            |name: &str| FIELDS.contains(&name) || name.starts_with('$') || is_mark(name);
+        if !self.extra().iter().any(|(name, _)| is_reserved(name)) {
             for (name, value) in self.extra() {
                 map.serialize_entry(name, value)?;
             }
@@ -111,6 +113,18 @@ impl<'de> Visitor<'de> for EventSeed<'_> {
                 "value" => fill(&mut value, "value", map.next_value_seed(ValueSeed::TOP)?)?,
                 "error" => fill(&mut error, "error", map.next_value_seed(ValueSeed::TOP)?)?,
                 EXTRA => extra.extend(map.next_value::<Vec<(Text, Value)>>()?),
+                VERSION_FIELD => {
+                    let version: u32 = map.next_value()?;
+                    if version > VERSION {
+                        return Err(de::Error::custom(format!(
+                            "expected a history up to version {VERSION}, found version {version}. \
+                             Upgrade Labrys"
+                        )));
+                    }
+                }
+                PART_FIELD => {
+                    map.next_value::<u32>()?;
+                }
                 LOST => {
                     let why: Text = map.next_value()?;
                     return Err(de::Error::custom(format!(

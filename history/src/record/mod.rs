@@ -165,6 +165,7 @@ impl<'a> Interpreter<'a> {
         let kept_name = match (self.binding(name), &value) {
             (Binding::Standard(field), _) => return record.set(field, value),
             (_, Value::Nil) => return Ok(()),
+            _ if crate::marks::is_mark(name) => return Ok(()),
             (Binding::Nested, Value::Map(entries)) => {
                 return entries.iter().try_for_each(|(inner, value)| {
                     self.add(record, &format!("{name}.{}", code(inner)), value.clone())

@@ -27,24 +27,18 @@ import java.util.stream.IntStream;
  * <p>What cannot be recorded throws an IllegalArgumentException. It also marks the file as incomplete, in case the test catches that.
  */
 public final class History {
-    private static final Set<String> RESERVED = Set.of("index", "time_ns", "process", "kind", "f", "key", "value", "error");
+    private static final Set<String> RESERVED =
+        Set.of("index", "time_ns", "process", "kind", "f", "key", "value", "error", "labrys-history", "labrys-part");
     private static final Set<Class<?>> LITERALS =
         Set.of(Boolean.class, Byte.class, Short.class, Integer.class, Long.class, BigInteger.class);
     private static final Pattern COUNTER_UPDATE = Pattern.compile("(?i)add|incr|increment|decr|decrement");
     private static final int MAX_DEPTH = 100;
-    private static final byte[] HEADER = "{\"labrys-history\":2}\n".getBytes(StandardCharsets.UTF_8);
-    private static final Map<String, Parts> PARTS_OF_PATH = new HashMap<>();
-
-    /** What the recorders of one file share. */
-    private static final class Parts {
-        int count;
-        /** The part that the last header of the file has announced. */
-        int current = 1;
-    }
+    /** How many recorders this process has created for each file. */
+    private static final Map<String, Integer> PARTS_OF_PATH = new HashMap<>();
 
     private final FileOutputStream file;
-    private final Parts parts;
     private final int part;
+    private boolean hasEvents;
     /** If Labrys runs this test, the copy that it checks; otherwise null. */
     private final FileOutputStream copy;
     private final long start = System.nanoTime();
@@ -55,23 +49,13 @@ public final class History {
 
     /** The first history of a process replaces the file. Each further one adds a separate part, which is a history by itself. */
     public History(String path) throws IOException {
-        file = new FileOutputStream(path, true);
-        File real = new File(path).getCanonicalFile();
         synchronized (PARTS_OF_PATH) {
-            // If the test has removed or emptied the file, nothing is left to keep.
-            if (!PARTS_OF_PATH.containsKey(real.getPath()) || real.isFile() && real.length() == 0) {
-                try (FileOutputStream replaced = new FileOutputStream(path)) {
-                    replaced.write(HEADER);
-                }
-                PARTS_OF_PATH.put(real.getPath(), new Parts());
-            }
-            parts = PARTS_OF_PATH.get(real.getPath());
-            part = ++parts.count;
+            file = new FileOutputStream(path, true);
+            part = PARTS_OF_PATH.merge(new File(path).getCanonicalPath(), 1, Integer::sum);
+            if (part == 1) new FileOutputStream(path).close();
         }
-        append(new byte[0]);
         String directory = System.getenv("LABRYS_HISTORIES");
         copy = directory == null ? null : new FileOutputStream(File.createTempFile("history-", ".jsonl", new File(directory)));
-        if (copy != null) copy.write(HEADER);
     }
 
     /** Records the invocation of f. Pass a null key if there is only one object, and a null value if there is no argument. */
@@ -182,21 +166,15 @@ public final class History {
 
     /** The caller must hold the lock, which keeps lines in event order. */
     private void write(String members) {
+        if (part > 1) members += ",\"labrys-part\":" + part;
+        if (!hasEvents) members += ",\"labrys-history\":2";
+        hasEvents = true;
         try {
             byte[] line = ("{\"time_ns\":" + (System.nanoTime() - start) + "," + members + "}\n").getBytes(StandardCharsets.UTF_8);
-            append(line);
+            file.write(line);
             if (copy != null) copy.write(line);
         } catch (IOException error) {
             throw new UncheckedIOException(error);
-        }
-    }
-
-    /** Adds a line to this recorder's part. */
-    private void append(byte[] line) throws IOException {
-        synchronized (parts) {
-            if (parts.current != part) file.write(("{\"labrys-history\":2,\"part\":" + part + "}\n").getBytes(StandardCharsets.UTF_8));
-            parts.current = part;
-            file.write(line);
         }
     }
 

@@ -13,11 +13,12 @@ TYPE_CHECKING = False  # Importing `typing` would slow down the start of every c
 if TYPE_CHECKING:
     from typing import Any, NoReturn
 
-_RESERVED = frozenset("index time_ns process kind f key value error".split())
+_RESERVED = frozenset("index time_ns process kind f key value error labrys-history labrys-part".split())
 _COUNTER_UPDATES = ("add", "increment", "incr", "decrement", "decr")
 _MAX_DEPTH = 100
 _UNSET: Any = object()
-_HEADER = b'{"labrys-history":2}\n'
+_parts_of_path: dict[str, int] = {}  # How many recorders this process has created for each file.
+_parts_lock = threading.Lock()
 
 
 def encode(value: Any, depth: int = 0) -> str:
@@ -51,18 +52,6 @@ def encode_fields(fields: dict[str, Any]) -> str:
     return "".join(f",{encode(name)}:{encode(fields[name])}" for name in sorted(fields))
 
 
-class _Parts:
-    """What the recorders of one file share. Each writes a part of its own, which is a history by itself."""
-
-    of_path: dict[str, _Parts] = {}
-    of_path_lock = threading.Lock()
-
-    def __init__(self) -> None:
-        self.lock = threading.RLock()  # Keeps lines in event order.
-        self.count = 0
-        self.current = 1  # The part that the last header of the file has announced.
-
-
 class History:
     """Records operations to a file. Events are written at once, so a process crash loses none.
 
@@ -73,27 +62,18 @@ class History:
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self.path = os.path.abspath(path)
-        self._files = [open(path, "ab")]
-        with _Parts.of_path_lock:
+        with _parts_lock:
+            self._files = [open(path, "ab")]
             real_path = os.path.realpath(path)
-            # If the test has removed or emptied the file, nothing is left to keep.
-            if real_path not in _Parts.of_path or os.path.isfile(path) and os.path.getsize(path) == 0:
-                _Parts.of_path[real_path] = _Parts()
-                if os.path.isfile(path):
-                    self._files[0].truncate(0)
-                self._files[0].write(_HEADER)
-                self._files[0].flush()
-            self._parts = _Parts.of_path[real_path]
-            self._lock = self._parts.lock
-            self._parts.count += 1
-            self.part = self._parts.count
-        with self._lock:
-            self._append(b"")
+            self.part = _parts_of_path[real_path] = _parts_of_path.get(real_path, 0) + 1
+            if self.part == 1 and os.path.isfile(path):
+                self._files[0].truncate(0)
+        self._version = ',"labrys-history":2'  # Only the first event has it.
         if "LABRYS_HISTORIES" in os.environ:  # Labrys runs this test, and checks the copy.
             self._files.append(open(os.path.join(os.environ["LABRYS_HISTORIES"], f"history-{os.urandom(6).hex()}.jsonl"), "xb"))
-            self._files[1].write(_HEADER)
         for file in self._files:
             weakref.finalize(self, file.close)
+        self._lock = threading.RLock()
         self._start = time.monotonic_ns()
         self._processes = 0
         self._has_named_processes = False
@@ -106,6 +86,9 @@ class History:
         """
         return Operation(self, f, key, value, process, fields)
 
+    def _shares_file(self) -> bool:
+        return _parts_of_path.get(os.path.realpath(self.path), 1) > 1
+
     def _assign(self, named: int | str | None) -> int | str:
         with self._lock:
             self._has_named_processes |= named is not None
@@ -117,17 +100,13 @@ class History:
             return self._thread.free.pop() if named is None else named
 
     def _write(self, members: str) -> None:
-        with self._lock:
-            self._append(f'{{"time_ns":{time.monotonic_ns() - self._start},{members}}}\n'.encode())
-
-    def _append(self, line: bytes) -> None:
-        """Adds `line` to this recorder's part. The caller holds the lock."""
-        if self._parts.current != self.part:
-            self._files[0].write(b'{"labrys-history":2,"part":%d}\n' % self.part)
-            self._parts.current = self.part
-        for file in self._files:
-            file.write(line)
-            file.flush()
+        with self._lock:  # Keeps lines in event order.
+            part = f',"labrys-part":{self.part}' if self.part > 1 else ""
+            line = f'{{"time_ns":{time.monotonic_ns() - self._start},{members}{part}{self._version}}}\n'.encode()
+            self._version = ""
+            for file in self._files:
+                file.write(line)
+                file.flush()
 
 
 class _Thread(threading.local):

@@ -358,8 +358,7 @@ impl Histories {
                 ReadError::Inconsistent { .. }
                 | ReadError::NewerVersion { .. }
                 | ReadError::SeveralParts { .. }
-                | ReadError::UnmatchedParts { .. }
-                | ReadError::NoSuchPart { .. },
+                | ReadError::UnmatchedParts { .. },
             ) => true,
             Err(ReadError::Record { .. } | ReadError::UnknownFields { .. }) => {
                 crate::outline::Outline::of(input.text())

@@ -9,20 +9,23 @@
 //!   that would separate operations on the same data.
 //! - `readings` finds the plausible readings and combines their verdicts, with the help of
 //!   `spellings`.
-//! - `absences`, `clocks` and `timeouts` find results, times and failures that may mean something
-//!   else.
+//! - `absences`, `clocks`, `codes` and `timeouts` find results, times and failures that may mean
+//!   something else, and `endings` a last cell that may be cut off. `written` helps them.
 //! - `assumptions` states the outcome, and `notes` says which other consistency levels hold.
 
 mod absences;
 mod assumptions;
 mod clocks;
+mod codes;
 mod detection;
+mod endings;
 mod independence;
 mod input;
 mod notes;
 mod readings;
 mod spellings;
 mod timeouts;
+mod written;
 
 use std::sync::Arc;
 
@@ -35,6 +38,7 @@ use labrys_checker::{
 use labrys_history::{History, Operation, Outcome};
 
 use absences::Absences;
+pub use endings::Suspect;
 pub use input::require_parts;
 pub use notes::notes;
 

@@ -16,7 +16,7 @@ use labrys_checker::verdict::{CheckVerdict, Reading, UnknownKind, Validity, Verd
 use labrys_checker::{CheckError, CheckSpec, Context, Question, rewrite};
 use labrys_history::{Format, History, Notation, OrderBy, Value};
 
-use super::{clocks, passes, spellings, timeouts};
+use super::{clocks, codes, passes, spellings, timeouts};
 
 /// Checks one history under all readings that share an event order and a way of comparing keys.
 struct Readings<'a> {
@@ -58,7 +58,7 @@ pub(super) fn check(
             spec.read.order_by = order_by;
             let mut readings = Readings { history, question, context, verdicts: Vec::new() };
             readings.check_all(spec.clone())?;
-            readings.refuse_timeouts(spec)?;
+            readings.refuse_doubtful_outcomes(spec)?;
             verdicts.append(&mut readings.verdicts);
         }
     }
@@ -126,16 +126,17 @@ impl Readings<'_> {
         true
     }
 
-    /// Fails if a violation rests on failures that may have taken effect after all. If a violation
-    /// remains without them, it replaces the first, whose proof may blame such a failure.
-    fn refuse_timeouts(&mut self, spec: CheckSpec) -> Result<(), CheckError> {
+    /// Fails if a violation rests on failures that may have taken effect after all, or on results
+    /// that may be outcomes. If a violation remains without them, it replaces the first, whose proof
+    /// may blame one of them.
+    fn refuse_doubtful_outcomes(&mut self, spec: CheckSpec) -> Result<(), CheckError> {
         if !self.verdicts.iter().any(violates_model) {
             return Ok(());
         }
-        let Some((history, refusal)) = timeouts::as_unknown(self.history, &spec, self.question)
-        else {
-            return Ok(());
-        };
+        let timeouts = timeouts::as_unknown(self.history, &spec, self.question);
+        let history = timeouts.as_ref().map_or(self.history, |(history, _)| history);
+        let codes = codes::as_unknown(history, &spec, self.question);
+        let Some((history, refusal)) = codes.or(timeouts) else { return Ok(()) };
         let mut lenient = Readings { history: &history, verdicts: Vec::new(), ..*self };
         if lenient.check_all(spec).is_err() {
             return Err(refusal);
