@@ -56,10 +56,11 @@ pub fn render(inputs: &Inputs<'_>) -> Rendered {
 }
 
 /// Renders a report into `directory` and returns the path of the page. Creates the directory if
-/// necessary, and replaces the files of an earlier report.
+/// necessary, and replaces the files of an earlier report, but no others.
 ///
 /// # Errors
-/// Fails if `directory` is a symbolic link, or a file cannot be written.
+/// Fails if `directory` is a symbolic link, or a file cannot be written. If someone else's file is
+/// in the way, nothing is written.
 pub fn write(directory: &Path, inputs: &Inputs<'_>) -> Result<PathBuf, ReportError> {
     let rendered = render(inputs);
     let failed = |path: &Path, source| ReportError { path: path.to_owned(), source };
@@ -73,15 +74,36 @@ pub fn write(directory: &Path, inputs: &Inputs<'_>) -> Result<PathBuf, ReportErr
         ("total.svg", rendered.total_svg.as_ref()),
         ("cause.svg", rendered.cause_svg.as_ref()),
     ];
+    let check = |name: &str| fs::check_own(&directory.join(name), &|start| is_own(name, start));
+    for (name, _) in files.iter().filter(|(_, content)| content.is_some()) {
+        check(name).map_err(|source| failed(&directory.join(name), source))?;
+    }
     for (name, content) in files {
         let path = directory.join(name);
         let written = match content {
             Some(content) => fs::write(&path, content),
             // Remove the stale plot of an earlier report.
-            None if path.exists() => std::fs::remove_file(&path),
+            None if path.exists() && check(name).is_ok() => std::fs::remove_file(&path),
             None => Ok(()),
         };
         written.map_err(|source| failed(&path, source))?;
     }
     Ok(directory.join("index.html"))
+}
+
+/// Returns whether `start` is that of a page of Labrys: a report, or an index of runs.
+#[must_use]
+pub fn is_own_page(start: &str) -> bool {
+    // A page of the user's may quote ours further down.
+    let head = start.split("<title>").next().unwrap_or_default();
+    head.contains(r#"<meta name="generator" content="Labrys "#)
+}
+
+/// Returns whether `start` is that of the file `name` of a report.
+fn is_own(name: &str, start: &str) -> bool {
+    match name.strip_suffix(".svg") {
+        None => is_own_page(start),
+        Some("timeline") => start.starts_with(r#"<svg class="lt" xmlns="#),
+        Some(plot) => start.starts_with(&format!(r#"<svg class="{plot}-plot" role="img" "#)),
+    }
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::anyhow;
 use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_config::TestConfig;
+use labrys_config::error::chain;
 use labrys_config::files::from_here;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::verdict::check_within_limits;
@@ -13,6 +14,7 @@ use labrys_reports::{Inputs, summary};
 use labrys_run::recorded::runs;
 
 use crate::exit::{self, Failure, Outcome};
+use crate::pipeline::after_writing;
 
 const EXAMPLES: &str = "Examples:
   labrys report labrys-runs/latest  the report of the newest run
@@ -37,10 +39,13 @@ pub fn run(Arguments { directory }: &Arguments) -> Outcome {
     }
     let directory = RunDirectory::open(directory).map_err(Failure::usage)?;
     let config = directory.read_config().map_err(Failure::usage)?;
+    let mut written = Ok(());
     let verdict = if directory.verdict().exists() {
         directory.read_verdict().map_err(Failure::usage)?
     } else {
-        check_now(&config, &directory)?
+        let verdict = check_now(&config, &directory)?;
+        written = directory.write_verdict(&verdict);
+        verdict
     };
     let history =
         read_history(directory.history(), &ReadOptions::default()).map_err(Failure::usage)?;
@@ -49,8 +54,15 @@ pub fn run(Arguments { directory }: &Arguments) -> Outcome {
     }
     let run = runs::describe(&config, &directory);
     let inputs = Inputs { history: &history.history, verdict: &verdict, run: &run };
-    let page = runs::write_report(&config, &directory, &inputs).map_err(Failure::of)?;
-    print!("{}", summary::text(&inputs, Some(Path::new(&from_here(&page))), exit::colour()));
+    let page = match written.and_then(|()| runs::write_report(&config, &directory, &inputs)) {
+        Ok(page) => Some(from_here(page)),
+        Err(error) if verdict.validity == Validity::Invalid => {
+            warning!("{}", chain(&error));
+            None
+        }
+        Err(error) => return Err(Failure::of(error)),
+    };
+    print!("{}", summary::text(&inputs, page.as_deref().map(Path::new), exit::colour()));
     Ok(exit::of(verdict.validity))
 }
 
@@ -65,17 +77,14 @@ fn index(root: &Path) -> Outcome {
                     directory of runs";
         return Err(Failure::usage(anyhow!("{} has no runs. {hint}", root.display())));
     };
-    let page = runs::write_index(root, &all)?;
     print!("{}", labrys_reports::runs::text(&all));
-    println!("index   {}", from_here(page));
-    Ok(exit::of(worst))
+    let written = runs::write_index(root, &all).map(|page| println!("index   {}", from_here(page)));
+    after_writing(written, Ok(exit::of(worst)))
 }
 
 /// Checks the history of a run that ended without a verdict.
 fn check_now(config: &TestConfig, directory: &RunDirectory) -> Result<Verdict, Failure> {
     eprintln!("labrys: the run was interrupted before its verdict; checking its history");
     let history = directory.read_history().map_err(Failure::usage)?;
-    let verdict = check_within_limits(config, &[], &history).map_err(Failure::usage)?;
-    directory.write_verdict(&verdict)?;
-    Ok(verdict)
+    check_within_limits(config, &[], &history).map_err(Failure::usage)
 }

@@ -62,7 +62,9 @@ fn a_series_writes_an_index_in_which_one_defect_is_one_group() {
         report.stdout
     );
     fs::write(here.join("labrys-runs/index.html"), "mine").unwrap();
-    run(here, "report labrys-runs").expect_one_clear_error(255, &["was not written by Labrys"]);
+    run(here, "report labrys-runs")
+        .expect_code(INVALID)
+        .expect_words(&["was not written by Labrys"]);
     assert_eq!(fs::read_to_string(here.join("labrys-runs/index.html")).unwrap(), "mine");
 }
 

@@ -6,6 +6,7 @@ mod common;
 mod check;
 mod convert;
 mod doubts;
+mod own_files;
 mod parts;
 #[cfg(target_os = "linux")]
 mod unknown_keys;

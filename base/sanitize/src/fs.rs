@@ -7,7 +7,7 @@
 //! the same time.
 
 use std::fs::{self, Permissions};
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -65,6 +65,33 @@ pub fn write(path: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
         .map_err(|error| io::Error::from(error.kind()))?;
     file.as_file_mut().write_all(content.as_ref())?;
     file.persist(path).map(drop).map_err(|failure| failure.error)
+}
+
+/// Recognizes a file that Labrys wrote, in any version, by the start of its text.
+pub type IsOwn<'a> = &'a dyn Fn(&str) -> bool;
+
+/// Checks that a file whose name Labrys has chosen may be replaced or removed: there is none, it is
+/// empty, or it [is our own](IsOwn).
+///
+/// # Errors
+/// Fails for any other file, and for a link. The message does not name the path.
+pub fn check_own(path: &Path, is_own: IsOwn<'_>) -> io::Result<()> {
+    /// Ample for the head of a page, and for the comment above a campaign.
+    const START_BYTES: u64 = 64 << 10;
+    let metadata = match path.symlink_metadata() {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        metadata => metadata?,
+    };
+    if metadata.is_file() {
+        let mut start = Vec::new();
+        fs::File::open(path)?.take(START_BYTES).read_to_end(&mut start)?;
+        if start.is_empty() || is_own(&String::from_utf8_lossy(&start)) {
+            return Ok(());
+        }
+    }
+    let message = "it was not written by Labrys, so it is not replaced. Move it, or use another \
+                   directory";
+    Err(io::Error::new(ErrorKind::AlreadyExists, message))
 }
 
 #[cfg(test)]

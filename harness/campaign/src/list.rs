@@ -4,11 +4,13 @@ use std::path::Path;
 
 use anyhow::Context;
 use labrys_config::TestOptions;
-use labrys_config::files::write_file;
+use labrys_config::files::write_own_file;
 use labrys_config::output::{self, Content};
 use labrys_reports::runs::RunSummary;
 use labrys_run::recorded::result::RunResult;
-use labrys_run::recorded::runs::{LIST, describe_config, repeat_command, with_result};
+use labrys_run::recorded::runs::{
+    LIST, describe_config, has_summaries, repeat_command, with_result,
+};
 use labrys_run::recorded::violations;
 use labrys_run::runner::configure;
 use labrys_seed::Seed;
@@ -42,8 +44,9 @@ pub fn write_list(
     let unrecorded =
         runs.iter().filter(|run| !run.run_directory.as_ref().is_some_and(|path| path.is_dir()));
     output::create(directory, Content::Runs).with_context(|| directory.display().to_string())?;
-    write_file(
+    write_own_file(
         &directory.join(LIST),
         serde_json::to_vec(&unrecorded.map(summary).collect::<Vec<_>>())?,
+        &has_summaries,
     )
 }

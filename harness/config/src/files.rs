@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Context;
+use labrys_sanitize::fs::IsOwn;
 use serde::de::DeserializeOwned;
 
 use crate::ConfigError;
@@ -27,6 +28,21 @@ pub fn write_file(file: &Path, content: impl AsRef<[u8]>) -> anyhow::Result<()> 
     fs::create_dir_all(directory)
         .and_then(|()| labrys_sanitize::fs::write(file, content))
         .with_context(|| file.display().to_string())
+}
+
+/// Fails unless Labrys may replace `file`, whose name it has chosen. Errors name the file.
+pub fn check_own_file(file: &Path, is_own: IsOwn<'_>) -> anyhow::Result<()> {
+    labrys_sanitize::fs::check_own(file, is_own).with_context(|| file.display().to_string())
+}
+
+/// Like [`write_file`], for a file whose name Labrys has chosen. It replaces only one of its own.
+pub fn write_own_file(
+    file: &Path,
+    content: impl AsRef<[u8]>,
+    is_own: IsOwn<'_>,
+) -> anyhow::Result<()> {
+    check_own_file(file, is_own)?;
+    write_file(file, content)
 }
 
 /// Returns `path` relative to the working directory, if it is below it.

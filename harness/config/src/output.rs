@@ -64,12 +64,22 @@ pub fn create(directory: &Path, content: Content) -> io::Result<()> {
         Content::Runs => labrys_sanitize::fs::create_dir(directory)?,
     }
     let is_default = directory.ends_with(DEFAULT);
-    let is_unmarked_default = is_default && !directory.join(MARK).exists();
+    let is_unmarked_default = is_default && directory.join(MARK).symlink_metadata().is_err();
     if is_new || is_unmarked_default {
         let content = if is_default { Content::Runs } else { content };
         labrys_sanitize::fs::write(&directory.join(MARK), content.mark())?;
     }
     Ok(())
+}
+
+/// Writes a campaign file into the directory of a test. That may be one of the user's, as with
+/// `--out .`, and their campaigns look like ours, so a comment tells them apart.
+pub fn write_campaign(file: &Path, campaign: &str) -> anyhow::Result<()> {
+    const COMMENT: &str = "# Written by Labrys.\n";
+    let is_in_output = file.parent().and_then(Content::of) == Some(Content::Runs);
+    let is_own = |start: &str| is_in_output || start.starts_with(COMMENT);
+    let comment = if is_in_output { "" } else { COMMENT };
+    crate::files::write_own_file(file, format!("{comment}{campaign}"), &is_own)
 }
 
 /// Marks the new directory of a run, unless it is already inside an output directory.

@@ -145,6 +145,7 @@ fn run_gate(
     let shard = limits.shard.unwrap_or_default();
     let settings =
         Settings { seed: *seed, shard, jobs: limits.jobs, out: out.clone(), resume: limits.resume };
+    Results::check_replaceable(out).map_err(Failure::usage)?;
     interrupt::install()?;
     let mut gate = Gate::new(file, &settings, pipeline.tester()?).map_err(Failure::of)?;
     let progress = progress::Campaign::start(gate.remaining_runs(), gate.ledger.budget_left());

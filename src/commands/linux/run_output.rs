@@ -145,7 +145,11 @@ pub fn report(
     }
     let summary =
         if file.is_some_and(|file| file.has_shown(&run)) { summary::brief } else { summary::text };
-    print!("{}", summary(&run.inputs(), Some(Path::new(&from_here(run.page()))), exit::colour()));
+    let page = run.page().is_file().then(|| from_here(run.page()));
+    print!("{}", summary(&run.inputs(), page.as_deref().map(Path::new), exit::colour()));
+    if page.is_none() {
+        warning!("the report is missing. `labrys report` writes it, or says why it cannot");
+    }
     if json {
         print_json(&RunSummary::of(&run, directory))?;
     }

@@ -108,6 +108,11 @@ pub fn run(mut arguments: Arguments) -> Outcome {
             eprintln!("  run {runs}: {printed}");
         }
     };
+    if arguments.file.is_none() {
+        let is_own = |start: &str| start.lines().any(|line| line.starts_with("# Shrunk from "));
+        labrys_config::files::check_own_file(&arguments.output(), &is_own)
+            .map_err(|error| Failure::usage(anyhow::anyhow!("{error:#}, or name a --file")))?;
+    }
     let started = Instant::now();
     interrupt::install()?;
     let tester = super::tester()?;

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use labrys_checker::verdict::Validity;
 use labrys_checker::violation::Violation;
-use labrys_config::files::write_file;
 use labrys_config::output::{self, Content};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::shard::Shard;
@@ -58,7 +57,7 @@ impl Campaign {
         let directory = out.join(name);
         output::create(&directory, Content::Runs)
             .with_context(|| directory.display().to_string())?;
-        write_file(&directory.join("campaign.toml"), options.to_toml())?;
+        output::write_campaign(&directory.join("campaign.toml"), &options.to_toml())?;
         let seeds = match (&options.violation, options.seed) {
             // A regression test is one replay, which makes as many further runs as it needs.
             (Some(_), Some(seed)) => Seeds::repeated(seed.0, 1),
@@ -237,7 +236,7 @@ impl Campaign {
                     .unwrap_or_else(|| RecordedViolation::of(&violation.id));
                 campaign = recorded.added_to(&campaign);
             }
-            write_file(&file, campaign)?;
+            output::write_campaign(&file, &campaign)?;
             let is_same = |repetition: &&RunResult| {
                 repetition.violates.iter().any(|other| other.id == violation.id)
             };

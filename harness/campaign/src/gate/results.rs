@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use labrys_checker::violation::ViolationId;
-use labrys_config::files::write_file;
+use labrys_config::files::{check_own_file, write_file};
 use labrys_config::shard::MAX_SHARDS;
 use labrys_run::recorded::result::RunResult;
 use labrys_sort::SharedSort as _;
@@ -99,7 +99,16 @@ impl Results {
             }
         }
         let report = Report { results: &results, summary: &Summary::of(&results, Vec::new()) };
+        Results::check_replaceable(directory)?;
         write_file(&directory.join(FILE), serde_json::to_vec_pretty(&report)?)
+    }
+
+    /// Fails if `directory` has a `gate.json` that no gate has written.
+    pub fn check_replaceable(directory: &Path) -> anyhow::Result<()> {
+        let is_own = |start: &str| {
+            [r#""schema":"#, r#""shard_count":"#].iter().all(|field| start.contains(field))
+        };
+        check_own_file(&directory.join(FILE), &is_own)
     }
 
     fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {

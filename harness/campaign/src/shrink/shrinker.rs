@@ -130,6 +130,12 @@ impl<'a> Shrinker<'a> {
             "{} is a symbolic link, which no run creates. Remove it",
             named()
         );
+        // A crash may have cut the first line short.
+        let is_own = |start: &str| {
+            start.starts_with(r#"{"config":"#)
+                || r#"{"config":"#.starts_with(start.lines().next().unwrap_or("?"))
+        };
+        labrys_config::files::check_own_file(journal, &is_own)?;
         let mut file = File::options()
             .create(true)
             .read(true)

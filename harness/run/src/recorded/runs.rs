@@ -13,7 +13,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use labrys_checker::observer::applied_faults;
 use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
 use labrys_config::error::usage;
-use labrys_config::files::{from_here, write_file};
+use labrys_config::files::{check_own_file, from_here, write_file, write_own_file};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{TestConfig, TestbedKind};
 use labrys_history::History;
@@ -88,6 +88,20 @@ impl<'a> RecordedRun<'a> {
         write_report(self.config, self.directory, &self.inputs()).map(drop)
     }
 
+    /// Writes its report. An error must not hide a violation, so an invalid run is then left without
+    /// a report, which its summary says.
+    fn write_report_if_possible(&self) -> Result<()> {
+        match self.write_report() {
+            Err(_) if self.verdict.validity == Validity::Invalid => {
+                // These would show an earlier verdict.
+                let _ = fs::remove_file(self.page());
+                let _ = fs::remove_file(self.directory.path().join(SUMMARY));
+                Ok(())
+            }
+            written => written,
+        }
+    }
+
     /// Returns its outcome.
     pub fn result(&self) -> RunResult {
         let (detected_ns, detected_by) = first_violation(&self.history, &self.verdict).unzip();
@@ -110,9 +124,17 @@ pub fn conclude(
 ) -> Result<RunResult> {
     let mut verdict = Verdict { validity: check.validity, ..passed };
     verdict.checks.push(check);
-    directory.write_verdict(&verdict)?;
+    if let Err(error) = directory.write_verdict(&verdict) {
+        if verdict.validity != Validity::Invalid {
+            return Err(error);
+        }
+        // The earlier verdict would hide the violation.
+        fs::remove_file(directory.verdict())?;
+        let run_directory = Some(directory.path().to_owned());
+        return Ok(RunResult { run_directory, ..RunResult::of_verdict(config, &verdict) });
+    }
     let run = RecordedRun::read(config, directory)?;
-    run.write_report()?;
+    run.write_report_if_possible()?;
     Ok(run.result())
 }
 
@@ -192,6 +214,7 @@ pub fn write_report(
         story: read_optional(&directory.story())?,
         ..inputs.run.clone()
     };
+    remove_links(&directory.report());
     let page = report::write(&directory.report(), &Inputs { run: &run, ..*inputs })
         .context("writing the report")?;
     let duration_ms = inputs.history.events().last().map(|event| event.time_ns / 1_000_000);
@@ -201,8 +224,25 @@ pub fn write_report(
         ..with_result(RunSummary::of(run), &RunResult::of_verdict(config, inputs.verdict))
     };
     write_file(&directory.suite(), serde_json::to_vec(&Suite::of(inputs, Some(&page)))?)?;
-    write_file(&directory.path().join(SUMMARY), serde_json::to_vec(&summary)?)?;
+    write_own_file(&directory.path().join(SUMMARY), serde_json::to_vec(&summary)?, &has_summaries)?;
     Ok(page)
+}
+
+/// Removes the links in the report of a run, which no run creates and a stranger's may have.
+fn remove_links(report: &Path) {
+    let entries = WalkDir::new(report).follow_root_links(false).min_depth(1).max_depth(1);
+    for link in entries.into_iter().flatten().filter(walkdir::DirEntry::path_is_symlink) {
+        // If it stays, writing the report names it.
+        let _ = fs::remove_file(link.path());
+    }
+}
+
+/// Returns whether `start` is that of a [`SUMMARY`] or a [`LIST`].
+pub fn has_summaries(start: &str) -> bool {
+    start.trim() == "[]"
+        || [r#""defects":["#, r#""testbed":""#, r#""duration_ms":"#]
+            .iter()
+            .all(|field| start.contains(field))
 }
 
 /// Returns the case for CI of one run among many. If its report is missing, it has only the
@@ -383,15 +423,7 @@ pub fn write_index(root: &Path, runs: &[RunSummary]) -> Result<PathBuf> {
 /// Returns the path of the index of `root`. Fails if the user has a page there.
 pub fn index_file(root: &Path) -> Result<PathBuf> {
     let file = root.join("index.html");
-    let mut start = Vec::new();
-    let exists = file.is_file()
-        && fs::File::open(&file).and_then(|old| old.take(1_000).read_to_end(&mut start)).is_ok();
-    let is_ours = String::from_utf8_lossy(&start).contains(r#"name="generator" content="Labrys"#);
-    ensure!(
-        !exists || is_ours,
-        "{} was not written by Labrys, so the index does not replace it",
-        file.display()
-    );
+    check_own_file(&file, &report::is_own_page)?;
     Ok(file)
 }
 
@@ -411,6 +443,6 @@ pub fn keep(config: &TestConfig, result: &RunResult) -> Result<PathBuf> {
         Some(first) => kept.write_regression_test(config, &first.id)?,
         None => write_file(&kept.config(), config.to_toml())?,
     }
-    RecordedRun::read(config, &kept)?.write_report()?;
+    RecordedRun::read(config, &kept)?.write_report_if_possible()?;
     Ok(kept.path().to_owned())
 }
