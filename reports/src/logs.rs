@@ -168,6 +168,7 @@ fn describe(event: &Event, seen: Observation) -> Option<String> {
         | FaultNotInjected { .. }
         | MonotonicClocksSpared
         | NotSimulated(_)
+        | SimulatorGap { .. }
         | RetriedWrites(_)
         | Core(_)
         | InboundCut(_)

@@ -167,6 +167,17 @@ pub enum Site {
     LogLine { words: u64 },
 }
 
+/// The first time that the programs of a machine made a call which the supervisor lacks, and fails.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal {
+    /// The machine's address.
+    pub machine: Ipv4Addr,
+    /// The call, as in [`Summary::missing`].
+    pub call: String,
+    /// The time since the [origin](control::Request::Origin); `None` before that.
+    pub at: Option<Duration>,
+}
+
 /// How a run ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
@@ -195,6 +206,8 @@ pub struct Summary {
     /// The features that programs used and the supervisor does not support. Such calls fail as on a
     /// kernel without the feature, and most programs have a fallback.
     pub missing: BTreeSet<String>,
+    /// The calls among those that have failed. The first program's own are left out.
+    pub refusals: Vec<Refusal>,
     /// What programs did while the run was [watched](probe::Probes::watch), in order.
     pub effects: Vec<probe::Effect>,
 }

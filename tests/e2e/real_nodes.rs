@@ -3,7 +3,9 @@
 use std::fs;
 use std::process::Command;
 
-use crate::common::{ENVIRONMENT, INVALID, finish, labrys, names_in, run};
+use labrys_prerequisites::requires;
+
+use crate::common::{ENVIRONMENT, INVALID, UNKNOWN, finish, labrys, names_in, run};
 use crate::services::project;
 
 const IS_SIMULATED: &str = "uname -r | grep -q labrys";
@@ -105,4 +107,42 @@ fn a_system_that_starts_only_in_the_simulator_fails_the_gate() {
     run(project.path(), "gate a.toml --seed 1 --test-count 2")
         .expect_code(ENVIRONMENT)
         .expect_words(&["real-every = 0"]);
+}
+
+/// Fails in the simulator, which has no pseudo-terminals.
+const OPEN_TERMINAL: &str = "/usr/bin/python3 -S -c 'import os; os.openpty()'";
+
+#[requires("/usr/bin/python3")]
+#[test]
+fn a_failure_after_a_refused_call_is_unknown_only_if_all_seeds_fail_and_real_nodes_pass() {
+    let project = project(&[("test.sh", OPEN_TERMINAL)]);
+    let project = project.path();
+    let gap = ["the simulator refused the ioctl 0x80045430"];
+    run(project, "sim --seed 1 -- sh test.sh").expect_code(UNKNOWN).expect_words(&gap);
+    run(project, "check labrys-runs/latest").expect_code(UNKNOWN).expect_words(&gap);
+
+    fs::write(project.join("test.sh"), format!("{OPEN_TERMINAL}; false")).unwrap();
+    run(project, "sim --seed 1 -- sh test.sh").expect_code(INVALID);
+
+    let coin = "[ $(od -An -N1 -tu1 /dev/urandom) -lt 128 ]";
+    fs::write(project.join("test.sh"), format!("{OPEN_TERMINAL} || {coin}")).unwrap();
+    run(project, "sim --seed 1 --test-count 6 -- sh test.sh").expect_code(INVALID);
+}
+
+#[requires("/usr/bin/python3")]
+#[test]
+#[ignore = "slow: a dozen runs with two nodes"]
+fn a_refused_call_excuses_only_the_node_that_made_it() {
+    for (asking_node, code) in [("n1", UNKNOWN), ("n2", INVALID)] {
+        let script = format!(
+            "[ $1 = {asking_node} ] && {OPEN_TERMINAL} 2> /dev/null\n\
+             [ $1 = n1 ] && {IS_SIMULATED} && echo wrong\ntouch up; exec sleep 999"
+        );
+        let system = "start = ['sh', '{system}/node.sh', '{node}']\nlogs.violations = ['wrong']\n\
+            ready = ['test', '-e', '{directory}/up']";
+        let project = project(&[("node.sh", &script), ("system.toml", system)]);
+        let sim = "sim --seed 1 --system . --nodes 2 --workload none --nemesis pause=2s \
+            --time-limit 6s";
+        run(project.path(), sim).expect_code(code);
+    }
 }

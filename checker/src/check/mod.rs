@@ -21,6 +21,7 @@ use labrys_history::{Event, History, Process};
 use crate::builtin::declaration::{Declaration, Mode};
 use crate::run::coverage;
 use crate::run::invariants::{Available, add_command_scope, has_commands};
+use crate::run::simulator_gap;
 use crate::run::statistics::Statistics;
 use crate::types::checker::{CheckError, Context};
 use crate::types::initial::Initial;
@@ -90,6 +91,7 @@ impl Question {
         let is_model_valid = Verdict::worst(&checks) == Validity::Valid;
         checks.extend(others.checks);
         let mut verdict = Verdict { spec: spec.clone(), ..Verdict::of(checks) };
+        simulator_gap::excuse(&mut verdict, history);
         verdict.not_checked = scope::not_checked(history, self, &verdict);
         // Another violation of a run, such as a crash, may have a waiver.
         let satisfied = if is_model_valid { self.own_checkers() } else { &[] };
@@ -163,6 +165,7 @@ fn check_without_clients(
     let lenient = CheckSpec { allow_vacuous: true, ..spec.clone() };
     let mut verdict = check_others(history, &lenient, None, context)?;
     verdict.spec = spec.clone();
+    simulator_gap::excuse(&mut verdict, history);
     if !has_commands(history) {
         verdict.not_checked.push("consistency, because the run had no clients".to_owned());
     }

@@ -2,4 +2,5 @@
 
 pub mod coverage;
 pub mod invariants;
+pub(crate) mod simulator_gap;
 pub mod statistics;

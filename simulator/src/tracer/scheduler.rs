@@ -156,6 +156,11 @@ pub fn supervise(
         costs: world.costs.into_iter().collect(),
         programs: world.programs,
         missing: world.missing,
+        refusals: world
+            .refusals
+            .into_iter()
+            .map(|((machine, call), at)| crate::Refusal { machine, call, at })
+            .collect(),
         effects: world.effects.kept.into(),
     })
 }

@@ -18,7 +18,7 @@ use crate::tracer::clock::{ClockKind, Deadline, MILLISECOND};
 use crate::tracer::memory::{Address, Memory, Pointer};
 use crate::tracer::sandbox::link_of;
 use crate::tracer::sys::{self, Event, FileId, Plain, Registers, Tid, Until};
-use crate::tracer::world::{OnStop, Pending, Process, State, Thread, Wait, World};
+use crate::tracer::world::{OnStop, Pending, Process, State, Thread, Trust, Wait, World};
 
 const EMULATING: &str = "emulating a system call";
 
@@ -255,6 +255,10 @@ impl<'c> Call<'c> {
     /// Returns `errno`, as a kernel without `feature` would, and notes that it is missing.
     pub fn deny(&mut self, feature: &str, errno: Errno) -> Failure {
         self.note_missing(feature);
+        if self.world.process_of(self.tid).trust != Trust::Controller {
+            let now = self.world.since_origin();
+            self.world.refusals.entry((self.machine, feature.to_owned())).or_insert(now);
+        }
         errno.into()
     }
 

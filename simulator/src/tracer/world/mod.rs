@@ -120,6 +120,8 @@ pub struct World {
     pub programs: BTreeSet<PathBuf>,
     /// See [`Summary::missing`](crate::Summary::missing).
     pub missing: BTreeSet<String>,
+    /// When each machine first had each call [refused](crate::Summary::refusals).
+    pub refusals: BTreeMap<(Ipv4Addr, String), Option<Duration>>,
     /// The stopped processes whose parents have not waited for that yet.
     pub unreported_stops: BTreeSet<Tid>,
     pub trace: trace::Writer,
@@ -199,6 +201,7 @@ impl World {
             next_ticket: 0,
             programs: BTreeSet::new(),
             missing: BTreeSet::new(),
+            refusals: BTreeMap::new(),
             unreported_stops: BTreeSet::new(),
             trace,
             exit_codes: FxHashMap::default(),

@@ -3,6 +3,7 @@
 
 mod environment;
 mod execution;
+mod gap;
 mod kept_programs;
 mod recording;
 mod second_opinion;
@@ -30,6 +31,7 @@ use crate::phases::{Recorded, check_later};
 
 pub(crate) use self::execution::{Execution, explained};
 pub use self::execution::{SUPERVISED, SUPERVISOR, serve_supervised, serve_supervisor};
+use self::gap::{Blame, Failure};
 use self::recording::Comparison;
 pub use self::recording::Recording;
 use labrys_config::files::write_file;
@@ -66,10 +68,19 @@ pub(super) fn perform(
         first.supervision.probes.substitutes =
             kept_programs::substitutes(&first.supervision, system, old.path());
     }
+    let mut opinion_of_real_nodes = None;
     let checked = match first.perform(&tell) {
         Ok(ended) => slow_down_busy_loops(&mut first, ended, config, system).and_then(
             |(summary, recorded)| {
-                Ok((Some(summary), check_later(config, system, directory, recorded)?))
+                let mut outcome = check_later(config, system, directory, recorded.clone())?;
+                let verdict = &outcome.verdict;
+                let failure =
+                    Failure { config, system, execution: &first, summary: &summary, verdict };
+                match blame(request, &failure) {
+                    Blame::System(opinion) => opinion_of_real_nodes = opinion,
+                    Blame::Simulator => outcome = check_later(config, system, directory, recorded)?,
+                }
+                Ok((Some(summary), outcome))
             },
         ),
         Err(error) if directory.has_history() && ErrorKind::of(&error) != ErrorKind::Usage => {
@@ -124,8 +135,25 @@ pub(super) fn perform(
         summary,
         verdict: outcome.verdict,
         awaits_others,
+        opinion_of_real_nodes,
     };
     run.finish(experiment.story.as_ref()).map(|()| None)
+}
+
+/// Returns what is to blame if a run is invalid. In doubt, its violation stands.
+fn blame(request: &RunRequest, failure: &Failure<'_>) -> Blame {
+    // An experiment varies a run for which this has been decided.
+    if failure.verdict.validity != Validity::Invalid
+        || request.experiment().is_some()
+        || interrupt::received().is_some()
+    {
+        return Blame::System(None);
+    }
+    failure.investigate().unwrap_or_else(|error| {
+        let warning = format!("it is not known whether the simulator is to blame: {error:#}");
+        tell(Message::Warning(warning));
+        Blame::System(None)
+    })
 }
 
 /// Replaces an execution that has ended by one that replays, if it has busy loops.
@@ -219,6 +247,8 @@ struct Checked<'a> {
     verdict: Verdict,
     /// Whether the run passed, but its verdict depends on a sweep or on the verification of a fix.
     awaits_others: bool,
+    /// The outcome on real nodes, if the run has already been repeated there.
+    opinion_of_real_nodes: Option<String>,
 }
 
 impl Checked<'_> {
@@ -267,7 +297,10 @@ impl Checked<'_> {
             &self.first.directory.read_history()?,
             &self.verdict,
         ) {
-            let opinion = second_opinion::ask(&self.first, self.config, after);
+            let opinion = self
+                .opinion_of_real_nodes
+                .clone()
+                .unwrap_or_else(|| second_opinion::ask(&self.first, self.config, after));
             if interrupt::received().is_none() {
                 tell(Message::Violation(opinion));
             }
