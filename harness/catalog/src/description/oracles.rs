@@ -39,14 +39,8 @@ const RUNTIME_ERRORS: [&str; 6] = [
     r":\d+:\d+: runtime error: ",
 ];
 
-/// Reports of corruption. They are expected if the run damages disks.
-const CORRUPTION: &str =
-    r"(?i)\b(is corrupt(ed)?|data corruption|corruption detected|(checksum|crc) mismatch)\b";
-
-/// The [`RUNTIME_ERRORS`], and then [`CORRUPTION`].
-static DEFAULTS: LazyLock<RegexSet> = LazyLock::new(|| {
-    RegexSet::new(RUNTIME_ERRORS.into_iter().chain([CORRUPTION])).expect("the patterns are tested")
-});
+static DEFAULTS: LazyLock<RegexSet> =
+    LazyLock::new(|| RegexSet::new(RUNTIME_ERRORS).expect("the patterns are tested"));
 
 /// The errors that disk faults inject. A process may report one by a panic, whether or not it
 /// survives that.
@@ -69,12 +63,40 @@ pub struct LogPatterns {
     /// gain during the run is searched too.
     pub files: Vec<String>,
     /// Lines that make the run invalid, besides the default ones.
-    pub violations: Vec<String>,
+    pub violations: Vec<LogViolation>,
     /// Lines that are never violations, even if another pattern matches them.
     pub allowed: Vec<String>,
 }
 
-/// What happened to a node, as far as it explains log lines that match the default patterns.
+/// An entry of `logs.violations`.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(
+    untagged,
+    deny_unknown_fields,
+    expecting = "expected a regular expression, or `{ corruption = 'a regular expression' }`"
+)]
+pub enum LogViolation {
+    /// A line that is a violation in any run.
+    Always(String),
+    /// A line that is a violation unless the run damages disks, cuts power or reboots machines.
+    Corruption {
+        /// How the system reports that its files are damaged.
+        corruption: String,
+    },
+}
+
+impl LogViolation {
+    /// Returns the pattern, if it applies to a run with or without disk faults.
+    fn pattern(&self, has_disk_faults: bool) -> Option<&String> {
+        match self {
+            LogViolation::Always(pattern) => Some(pattern),
+            LogViolation::Corruption { .. } if has_disk_faults => None,
+            LogViolation::Corruption { corruption } => Some(corruption),
+        }
+    }
+}
+
+/// What happened to a node, as far as it explains lines of its log.
 pub struct Circumstances {
     /// The byte ranges of the log that were written by processes that crashed. A crash is either
     /// reported separately or excused by a fault, so the default patterns do not apply there.
@@ -86,8 +108,12 @@ pub struct Circumstances {
 }
 
 impl LogPatterns {
+    fn own(&self, has_disk_faults: bool) -> impl Iterator<Item = &String> {
+        self.violations.iter().filter_map(move |violation| violation.pattern(has_disk_faults))
+    }
+
     pub(super) fn check(&self) -> Result<(), String> {
-        let mut patterns = self.violations.iter().chain(&self.allowed);
+        let mut patterns = self.own(false).chain(&self.allowed);
         patterns.try_for_each(|pattern| {
             Regex::new(pattern).map(drop).map_err(|error| format!("`logs`: {error}"))
         })
@@ -96,8 +122,8 @@ impl LogPatterns {
     /// Returns a function that tells whether a line may report a violation, depending on its
     /// circumstances.
     pub fn matcher(&self) -> impl Fn(&str) -> bool + use<> {
-        let [own, allowed] = [&self.violations, &self.allowed]
-            .map(|patterns| RegexSet::new(patterns).expect("the patterns were checked"));
+        let own = RegexSet::new(self.own(false)).expect("the patterns were checked");
+        let allowed = RegexSet::new(&self.allowed).expect("the patterns were checked");
         move |line| (own.is_match(line) || DEFAULTS.is_match(line)) && !allowed.is_match(line)
     }
 
@@ -110,13 +136,8 @@ impl LogPatterns {
         circumstances: &Circumstances,
         age_ms: impl Fn(u64) -> u64,
     ) -> Result<Vec<Observation>, regex::Error> {
-        let is_default = |line: &str| {
-            DEFAULTS
-                .matches(line)
-                .iter()
-                .any(|pattern| pattern < RUNTIME_ERRORS.len() || !circumstances.has_disk_faults)
-        };
-        let own = RegexSet::new(&self.violations)?;
+        let always = RegexSet::new(self.own(true))?;
+        let own = RegexSet::new(self.own(circumstances.has_disk_faults))?;
         let allowed = RegexSet::new(&self.allowed)?;
         let mut violations = Vec::new();
         let mut offset = 0;
@@ -139,8 +160,10 @@ impl LogPatterns {
                 line.ends_with(':') && disk_errors.is_match(&String::from_utf8_lossy(next))
             };
             let is_of_disk_error = || circumstances.had_disk_errors && names_disk_error();
-            let violates_default = || is_default(&line) && !is_of_crash() && !is_of_disk_error();
-            let is_violation = own.is_match(&line) || violates_default();
+            // A node that exits because of corruption has one violation, which is the crash.
+            let is_suspect = DEFAULTS.is_match(&line) || own.is_match(&line);
+            let is_violation =
+                is_suspect && (always.is_match(&line) || !is_of_crash() && !is_of_disk_error());
             if is_violation
                 && !allowed.is_match(&line)
                 && violations.len() < MAX_VIOLATIONS
@@ -299,7 +322,6 @@ mod tests {
             "db: log.c:42: append: Assertion `index > 0' failed.",
             "==12==ERROR: AddressSanitizer: heap-use-after-free",
             "java.lang.AssertionError: stale epoch",
-            "wal: crc mismatch",
         ] {
             assert_eq!(
                 [
@@ -310,7 +332,7 @@ mod tests {
                 "{line}"
             );
         }
-        assert_eq!(violations(&defaults, "wal: crc mismatch", false, true), 0);
+        assert_eq!(violations(&defaults, "no data corruption found", false, false), 0);
         assert_eq!(
             violations(
                 &defaults,
@@ -367,6 +389,18 @@ mod tests {
             1
         );
         assert!(LogPatterns { allowed: vec!["(".to_owned()], ..patterns }.check().is_err());
+    }
+
+    #[test]
+    fn disk_faults_and_crashes_excuse_only_reports_of_corruption() {
+        let patterns: LogPatterns =
+            toml::from_str("violations = ['gap', { corruption = 'bad crc' }]").expect("a table");
+        for (has_crashed, has_disk_faults, expected) in
+            [(false, false, 2), (false, true, 1), (true, false, 1)]
+        {
+            let found = violations(&patterns, "gap\nbad crc\n", has_crashed, has_disk_faults);
+            assert_eq!(found, expected, "{has_crashed} {has_disk_faults}");
+        }
     }
 
     #[test]
