@@ -394,3 +394,70 @@ fn what_a_log_file_gains_is_searched_like_standard_error() {
         crate::common::run(directory.path(), test).expect_code(code).expect_words(&[words]);
     }
 }
+
+#[test]
+fn a_panic_in_a_file_that_the_description_does_not_list_is_unknown() {
+    let elsewhere = tempfile::tempdir().unwrap();
+    let outside = format!("exec 5>> {}/$$.txt; echo panic: bad >&5", elsewhere.path().display());
+    let append = "mkdir -p out; echo panic: bad >> out/trace";
+    let named = ["out/trace", "panic: bad", "`logs.files`", "`logs.allowed`"];
+    let harmless = "echo panic: a >> {data}/values; printf '\\0\\npanic: b\\n' >> table; \
+        echo fine >> prepared; cp {system}/script.py .";
+    let prepare = "prepare = [['sh', '-c', 'echo panic: old > prepared']]";
+    for (command, write, fields, code, words) in [
+        ("sim", append, "", UNKNOWN, &named[..]),
+        ("sim", append, "logs.files = ['out/trace']", INVALID, &["bad (in trace)"]),
+        ("sim", append, "logs.allowed = ['bad']", 0, &[]),
+        ("sim", harmless, prepare, 0, &[]),
+        ("sim", "exec 5>> /tmp/trace; echo panic: bad >&5", "", UNKNOWN, &["/tmp/trace"]),
+        ("test", &outside, "", UNKNOWN, &[".txt", "panic: bad"]),
+    ] {
+        let system = format!(
+            "start = ['sh', '-c', '''{write}; touch up; exec sleep 999''']\n\
+             ready = ['test', '-e', '{{directory}}/up']\n{fields}"
+        );
+        let files = [("system.toml", &*system), ("script.py", "raise AssertionError\n")];
+        let directory = crate::services::project(&files);
+        let test = format!(
+            "{command} --system . --nodes 1 --workload none --nemesis pause=200ms --time-limit 1s"
+        );
+        run(directory.path(), &test).expect_code(code).expect_words(words);
+    }
+}
+
+/// A process that is killed when dropped.
+struct Server(std::process::Child);
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn what_an_attached_node_prints_during_the_run_is_searched() {
+    let directory = tempfile::tempdir().unwrap();
+    let address = format!("127.0.0.1:{}", crate::common::free_port());
+    let mut command = std::process::Command::new(crate::common::binary("labrys-store"));
+    command.args(["--id", "1", "--peers", &format!("1={address}"), "--data-dir", "data"]);
+    command.current_dir(&directory).stderr(std::process::Stdio::null());
+    let server = Server(command.spawn().unwrap());
+    let path = directory.path().display();
+    for (later, code, words) in [
+        ("echo fine; echo panic: old", 0, "VALID"),
+        ("echo panic: old; echo panic: new >&2", INVALID, "panic: new (in its output)"),
+        ("echo gone; false", UNKNOWN, "`process.output`"),
+    ] {
+        let _ = fs::remove_file(directory.path().join("n1.asked"));
+        let hosts = format!(
+            "host = 'localhost'\ndirectory = '{path}/agent'\nprocess.pid = 'echo {}'\n\
+             process.output = 'cd {path}; if [ -e {{node}}.asked ]; then {later}; \
+             else touch {{node}}.asked; echo panic: old; fi'\n[hosts]\nn1 = '{address}'",
+            server.0.id()
+        );
+        fs::write(directory.path().join("hosts.toml"), hosts).unwrap();
+        let test = "test --attach hosts.toml --swarm false --seed 1 --rate 100 --time-limit 1s";
+        run(directory.path(), test).expect_code(code).expect_words(&[words]);
+    }
+}

@@ -3,6 +3,7 @@
 //! Its methods are blocking on purpose: the nemesis is a small separate process that must work even
 //! when an async runtime would not.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -13,6 +14,7 @@ use thiserror::Error;
 
 use crate::daemon::DaemonSpec;
 use crate::process::{ProcessIdentity, ProcessState, Signal};
+use crate::text_files::{FileSearch, TextFile};
 
 /// The name of the host of all clients, as the endpoint of a link. No node may use this name.
 pub const CLIENTS: &str = "clients";
@@ -158,6 +160,18 @@ pub trait Host: Send + Sync {
     fn read_file_from(&self, path: &Path, offset: u64) -> Result<Vec<u8>, HostError> {
         let mut content = self.read_file(path)?;
         Ok(content.split_off(usize::try_from(offset).unwrap_or(usize::MAX).min(content.len())))
+    }
+
+    /// Returns the text files that `search` finds, and those that the node has open for writing.
+    fn text_files(&self, search: &FileSearch) -> Result<BTreeMap<PathBuf, TextFile>, HostError> {
+        let mut writers = Vec::new();
+        if let Some(daemon) = self.daemon()?
+            && !self.is_gone(daemon)?
+        {
+            writers = self.other_processes(daemon);
+            writers.push(daemon);
+        }
+        Ok(search.run(&writers))
     }
 
     /// Writes a file, creating its directory. Small files are replaced atomically.

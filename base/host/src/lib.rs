@@ -10,6 +10,7 @@ mod host;
 mod network;
 mod placeholders;
 mod process;
+mod text_files;
 
 pub use commands::{
     CommandLine, Commands, Failpoint, FailpointCommands, MembershipCommands, NodeCommand,
@@ -23,3 +24,4 @@ pub use host::{CLIENTS, Host, HostError, NETWORK_FILES};
 pub use network::{Firewall, SharedNetwork};
 pub use placeholders::{expand, variables_in};
 pub use process::{ProcessIdentity, ProcessState, Signal};
+pub use text_files::{FileSearch, TextFile};

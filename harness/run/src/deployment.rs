@@ -219,6 +219,9 @@ fn set_up(
         None if config.testbed == TestbedKind::Attached => Vec::new(),
         None => testbed.hosts.iter().map(|(host, _)| Arc::clone(host)).collect(),
     });
+    if let Some(machines) = &testbed.machines {
+        cluster.open_attached_output(&machines.hosts(), config.hosts.process.as_ref())?;
+    }
     Ok((disks, Arc::new(cluster)))
 }
 

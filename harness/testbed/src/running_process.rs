@@ -109,7 +109,8 @@ mod tests {
         let script = "sleep 600 < /dev/null & echo $! > pid";
         std::fs::write(directory.join("start"), script).expect("written");
         let at = |command: &str| format!("cd '{}' && {command}", directory.display());
-        let process = RunningProcess { pid: at("cat pid"), restart: Some(at("sh start")) };
+        let process =
+            RunningProcess { pid: at("cat pid"), restart: Some(at("sh start")), output: None };
         let host = LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), &directory.join("n1"));
         host.expect("a host").with_variable(AGENT_MARKER, "x").with_process(Some(process))
     }
@@ -160,7 +161,8 @@ mod tests {
     fn non_numeric_output_is_an_error_and_zero_means_none() {
         let directory = tempfile::tempdir().expect("a directory");
         let printing = |text: &str| {
-            let process = RunningProcess { pid: format!("echo {text}"), restart: None };
+            let process =
+                RunningProcess { pid: format!("echo {text}"), restart: None, output: None };
             let host = LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), directory.path());
             host.expect("a host")
                 .with_process(Some(process))

@@ -412,13 +412,21 @@ pub struct RunningProcess {
     /// the foreground, e.g. `systemctl reset-failed etcd; systemctl start --no-block
     /// etcd`. Required for kill faults.
     pub restart: Option<String>,
+    /// Prints the process's output so far and exits, e.g. `docker logs {node}` or `journalctl -o
+    /// cat -u etcd`. What that gains during the run is searched for panics and `logs.violations`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub output: Option<String>,
 }
 
 impl RunningProcess {
     /// Returns the commands for one node.
     pub fn of_node(&self, node: &str) -> RunningProcess {
         let fill = |command: &String| command.replace("{node}", node);
-        RunningProcess { pid: fill(&self.pid), restart: self.restart.as_ref().map(fill) }
+        RunningProcess {
+            pid: fill(&self.pid),
+            restart: self.restart.as_ref().map(fill),
+            output: self.output.as_ref().map(fill),
+        }
     }
 }
 

@@ -80,6 +80,7 @@ pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, Host
             Value::Null
         }
         HostWork::ListFiles { path } => json(list(&path).map_err(host.file_error(&path))?),
+        HostWork::TextFiles(search) => json(host.text_files(&search)?),
     })
 }
 

@@ -123,6 +123,7 @@ pub enum HostWork {
     WriteFile { path: PathBuf, append: bool, content: Bytes },
     // The files below a directory, relative to it, with their sizes in bytes.
     ListFiles { path: PathBuf },
+    TextFiles(labrys_host::FileSearch),
 }
 
 impl HostWork {

@@ -5,7 +5,9 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use labrys_host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
+use labrys_host::{
+    DaemonSpec, FileSearch, Host, HostError, ProcessIdentity, ProcessState, Signal, TextFile,
+};
 use serde::de::DeserializeOwned;
 
 use super::connection::{AgentConnection, CallError};
@@ -139,6 +141,10 @@ impl Host for AgentConnection {
             Ok(())
         })?;
         Ok(content)
+    }
+
+    fn text_files(&self, search: &FileSearch) -> Result<BTreeMap<PathBuf, TextFile>, HostError> {
+        self.call_host("search for text files", HostWork::TextFiles(search.clone()))
     }
 
     fn write_file(&self, path: &Path, content: &[u8]) -> Result<(), HostError> {

@@ -241,13 +241,17 @@ pub(super) fn volume_name(volume: &str) -> String {
     if name.chars().all(|c| c == '.') { format!("_{name}") } else { name }
 }
 
+/// Returns the directories with all that a node's containers have written outside of their volumes.
+pub fn writable_layers(node: &str) -> [PathBuf; 2] {
+    [Launcher::Start, Launcher::StartOtherVersion]
+        .map(|launcher| launcher.layer(node).join("upper"))
+}
+
 /// Returns the files, in sorted order, that a node's container has written outside of its volumes
 /// and that look like durable data.
 pub fn files_outside_volumes(node: &str) -> Vec<PathBuf> {
     let mut files = Vec::new();
-    for upper in [Launcher::Start, Launcher::StartOtherVersion]
-        .map(|launcher| launcher.layer(node).join("upper"))
-    {
+    for upper in writable_layers(node) {
         for entry in WalkDir::new(&upper).sort_by_file_name().into_iter().flatten() {
             let path = entry.path().strip_prefix(&upper).unwrap_or(entry.path());
             let is_transient = TRANSIENT.iter().any(|directory| path.starts_with(directory))

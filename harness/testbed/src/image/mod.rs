@@ -21,7 +21,7 @@ mod user;
 pub use cache::{Image, fetch};
 pub use container::{
     CONTAINER_PROCESS, Container, Launcher, Mount, OwnMounts, files_outside_volumes, hosts_file,
-    publish_host_names,
+    publish_host_names, writable_layers,
 };
 pub use launch::{EXEC_FAILED, LAUNCH_FAILED, launch};
 pub use source::INSTALL_IMAGE_TOOLS;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -126,7 +127,11 @@ impl Cluster {
     /// Returns the observations since the last call. The first call starts polling in the
     /// background. An unresponsive node is not an error.
     pub async fn observe(&self) -> Result<Vec<Observation>> {
+        if !self.has_been_observed.swap(true, Ordering::Relaxed) {
+            self.discover_unlisted_logs().await?;
+        }
         let seen = self.with_watcher(Watcher::take_observations)?;
+        self.search_unlisted_logs_after(&seen).await?;
         Ok(self.deduplicate(seen))
     }
 
@@ -138,6 +143,8 @@ impl Cluster {
             found.extend(self.final_digests(group).await);
         }
         found.extend(self.with_watcher(Watcher::take_observations)?);
+        self.search_unlisted_logs_after(&found).await?;
+        self.discover_unlisted_logs().await?;
         Ok(self.deduplicate(found))
     }
 
@@ -197,6 +204,8 @@ impl Cluster {
         let mut found =
             self.assertions_of_clients().context("reading the assertions of the clients")?;
         found.extend(self.violations_in_files(true).await?);
+        found.extend(self.violations_in_attached_output().await?);
+        found.extend(self.doubt_of_unlisted_logs());
         let mut result = self.with_watcher(Watcher::take_failure);
         for (node, of_node) in pending.await?.into_iter().enumerate() {
             result = result.and(of_node.map(|(from_log, exits)| {

@@ -70,6 +70,16 @@ impl LogFile {
     }
 }
 
+/// Says in a violation that it is from `place`, and so has no position in the node's own log.
+pub(super) fn found_in(mut seen: Observation, place: &str) -> Observation {
+    if let Observation::Invariant { what, line, age_ms, .. } = &mut seen {
+        *what = format!("{what} (in {place})");
+        *line = None;
+        *age_ms = None;
+    }
+    seen
+}
+
 /// Ignores errors, because `close_log_files` reports a file that can never be read.
 fn follow_all(files: &Mutex<Vec<LogFile>>) {
     lock(files).iter_mut().for_each(|file| drop(file.follow()));
@@ -79,6 +89,7 @@ impl Cluster {
     /// Begins to follow the log files of the nodes, which are on `hosts`. Blocks.
     pub(crate) fn open_log_files(&self, hosts: &[Arc<dyn Host>]) {
         for (node, host) in hosts.iter().enumerate() {
+            let mut listed = Vec::new();
             for name in &self.system.description.logs.files {
                 let mut file = LogFile {
                     node,
@@ -92,8 +103,10 @@ impl Cluster {
                 };
                 // A node that has not started yet usually has no such file.
                 let _ = file.skip();
+                listed.push(file.path.clone());
                 lock(&self.log_files).push(file);
             }
+            self.open_unlisted_logs(node, host, &listed);
         }
         if lock(&self.log_files).is_empty() {
             return;
@@ -134,14 +147,9 @@ impl Cluster {
                 let is_whole = |line: &&[u8]| has_ended || line.ends_with(b"\n");
                 let lines = file.gained.split_inclusive(|byte| *byte == b'\n').filter(is_whole);
                 let log = &file.gained[..lines.map(<[u8]>::len).sum()];
-                for mut seen in patterns.scan(file.host.name(), log, &circumstances, |_| 0)? {
-                    if let Observation::Invariant { what, line, age_ms, .. } = &mut seen {
-                        let name = file.path.file_name().unwrap_or_default();
-                        *what = format!("{what} (in {})", name.display());
-                        (*line, *age_ms) = (None, None);
-                    }
-                    found.push(seen);
-                }
+                let name = file.path.file_name().unwrap_or_default().to_string_lossy();
+                let seen = patterns.scan(file.host.name(), log, &circumstances, |_| 0)?;
+                found.extend(seen.into_iter().map(|seen| found_in(seen, &name)));
             }
             Ok(found)
         })
@@ -157,6 +165,6 @@ impl Cluster {
             |name: &&String| !files.iter().any(|file| file.name == **name && file.was_read);
         let unread = self.system.description.logs.files.iter().filter(is_unread);
         let warning = |name| format!("`logs.files`: {name} could not be read on any node");
-        unread.map(warning).collect()
+        unread.map(warning).chain(self.close_unlisted_logs()).collect()
     }
 }

@@ -4,6 +4,7 @@
 //! delay the others, and the leader is always known without a request. The logs are read at the end
 //! for whatever polling missed.
 
+mod attached_output;
 mod clients;
 mod commands;
 mod executions;
@@ -15,6 +16,7 @@ mod logs;
 mod replicas;
 mod steps;
 mod traffic;
+mod unlisted_logs;
 mod working_directory;
 
 use std::collections::BTreeSet;
@@ -70,6 +72,9 @@ pub struct Cluster {
     /// The step of the set-up that is in progress, and when it began.
     step: Mutex<Option<(String, Instant)>>,
     log_files: Arc<Mutex<Vec<log_files::LogFile>>>,
+    unlisted_logs: Arc<Mutex<Vec<unlisted_logs::UnlistedLogs>>>,
+    attached_output: Mutex<Vec<attached_output::AttachedOutput>>,
+    has_been_observed: std::sync::atomic::AtomicBool,
     /// Since when only the leaders have served clients, during the start.
     only_leaders_since: Mutex<Option<Instant>>,
     /// Observations already reported, so that each appears once.
@@ -174,6 +179,9 @@ impl Cluster {
             watcher: Mutex::default(),
             step: Mutex::default(),
             log_files: Arc::default(),
+            unlisted_logs: Arc::default(),
+            attached_output: Mutex::default(),
+            has_been_observed: false.into(),
             only_leaders_since: Mutex::default(),
             reported: Mutex::default(),
         })
@@ -307,6 +315,7 @@ impl Cluster {
 
     /// Starts the daemon on `node`, without waiting until it is ready.
     pub async fn start(&self, node: usize) -> Result<()> {
+        self.skip_unlisted_logs(node).await?;
         self.blocking(move |processes| processes.start(node)).await
     }
 

@@ -383,7 +383,7 @@ fn an_external_process_is_left_running_after_a_kill() {
             crate::agent::AGENT_MARKER
         );
         let pid = format!("{}cat {file}", if has_service_manager { &*supervise } else { "" });
-        fixture.setup.process = Some(RunningProcess { pid, restart: Some(start) });
+        fixture.setup.process = Some(RunningProcess { pid, restart: Some(start), output: None });
         let session = fixture.session();
         let first = session.host.start_daemon(&fixture.sleeper()).expect("started");
         let spec =

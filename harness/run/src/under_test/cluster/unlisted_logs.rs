@@ -1,0 +1,242 @@
+//! Searches the text files that a node appends to, although `logs.files` does not name them.
+//!
+//! Such a file need not be a log, so a panic in it makes the run unknown, and not invalid. The files
+//! are those in the node's directory and in its image, and those that it has open for writing.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::Result;
+use labrys_catalog::description::oracles::{
+    ASSERTION_FILES, ASSERTIONS_ARCHIVE, Circumstances, LogPatterns,
+};
+use labrys_checker::observer::Observation;
+use labrys_checker::verdict::{UnknownKind, Validity};
+use labrys_host::{FileSearch, Host};
+use labrys_testbed::image::writable_layers;
+use labrys_testbed::process::lock;
+
+use super::Cluster;
+use crate::under_test::Processes;
+
+/// The name of the check that a finding makes unknown.
+const CHECK: &str = "unlisted-logs";
+
+/// The most bytes that are read of a file at once. Of a longer gain, they are the last ones.
+const MAX_GAIN_BYTES: u64 = 64 << 20;
+
+/// The unlisted files of one node.
+pub(super) struct UnlistedLogs {
+    node: usize,
+    host: Arc<dyn Host>,
+    search: FileSearch,
+    /// The length up to which each file has been searched, or was there before the node began.
+    searched_bytes: BTreeMap<PathBuf, u64>,
+    /// The number of the node's crashes at the last search.
+    crashes: usize,
+    has_started: bool,
+    /// The first file with a violation, and that line.
+    finding: Option<(PathBuf, String)>,
+}
+
+/// What is the same for the files of all nodes.
+struct Rules {
+    patterns: LogPatterns,
+    has_disk_faults: bool,
+    /// The directory of the description.
+    system: PathBuf,
+}
+
+impl UnlistedLogs {
+    /// Skips what is in the node's files before its first start.
+    fn skip(&mut self) -> Result<()> {
+        if !std::mem::replace(&mut self.has_started, true) {
+            let files = self.host.text_files(&self.search)?;
+            self.searched_bytes =
+                files.into_iter().map(|(path, file)| (path, file.bytes)).collect();
+        }
+        Ok(())
+    }
+
+    /// Returns the length of each file. One that the node has open elsewhere becomes a root, so that
+    /// it is still found after the node has exited.
+    fn discover(&mut self) -> Result<BTreeMap<PathBuf, u64>> {
+        let mut lengths = BTreeMap::new();
+        for (path, file) in self.host.text_files(&self.search)? {
+            if !self.search.roots.iter().any(|root| path.starts_with(root)) {
+                self.search.roots.push(path.clone());
+                // It may have the panics of earlier runs, but none of a simulated run outlives it.
+                let is_new = file.is_new || self.host.is_supervised();
+                self.searched_bytes.insert(path.clone(), if is_new { 0 } else { file.bytes });
+            }
+            lengths.insert(path, file.bytes);
+        }
+        Ok(lengths)
+    }
+
+    /// Searches what the files have gained. Call it after each exit of the node, so that the last
+    /// words of a crash, which is judged separately, can be told from those of other processes.
+    fn search(&mut self, processes: &Processes, rules: &Rules) -> Result<()> {
+        let crashes = processes.crashes(self.node).unwrap_or_default().len();
+        let has_crashed = crashes > std::mem::replace(&mut self.crashes, crashes);
+        let circumstances = Circumstances {
+            crashes: has_crashed.then_some(0..u64::MAX).into_iter().collect(),
+            has_disk_faults: rules.has_disk_faults,
+            had_disk_errors: rules.has_disk_faults,
+        };
+        for (path, bytes) in self.discover()? {
+            let searched = self.searched_bytes.insert(path.clone(), bytes).unwrap_or(0);
+            if bytes == searched || self.finding.is_some() || self.is_of_command(&path) {
+                continue;
+            }
+            // A file that has shrunk was begun anew.
+            let from = if bytes < searched { 0 } else { searched };
+            let from = from.max(bytes.saturating_sub(MAX_GAIN_BYTES));
+            // The node may have removed it since.
+            let Ok(gained) = self.host.read_file_from(&path, from) else { continue };
+            let found = rules.patterns.scan(self.host.name(), &gained, &circumstances, |_| 0)?;
+            if let Some(Observation::Invariant { what, .. }) = found.into_iter().next()
+                && !self.is_copy(&path, &gained, &rules.system)
+            {
+                self.finding = Some((path, what));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the path that `logs.files` would give for a file.
+    fn name_of<'p>(&self, path: &'p Path) -> &'p Path {
+        let directory = self.search.began_with.as_deref();
+        directory.and_then(|directory| path.strip_prefix(directory).ok()).unwrap_or(path)
+    }
+
+    /// Returns whether a file is the output of a command of the workload that ran on the node.
+    fn is_of_command(&self, path: &Path) -> bool {
+        let Some(top) = self.name_of(path).iter().next() else { return false };
+        let top = top.to_string_lossy();
+        let number = top.trim_end_matches(".log").strip_prefix("command-");
+        top == "commands.log" || number.is_some_and(|number| number.parse::<u64>().is_ok())
+    }
+
+    /// Returns whether the node has only copied one of the description's files, such as a script.
+    fn is_copy(&self, path: &Path, content: &[u8], system: &Path) -> bool {
+        let parts: Vec<_> = self.name_of(path).iter().collect();
+        let mut endings = (0..parts.len()).map(|start| parts[start..].iter().collect::<PathBuf>());
+        endings.any(|ending| {
+            let original = system.join(&ending);
+            ending.is_relative()
+                && original.canonicalize().is_ok_and(|original| original != path)
+                && std::fs::read(original).is_ok_and(|original| original == content)
+        })
+    }
+
+    fn doubt(&self) -> Option<Observation> {
+        let (path, line) = self.finding.as_ref()?;
+        let node = self.host.name();
+        let layers = writable_layers(node);
+        let (file, how) = match layers.iter().find_map(|layer| path.strip_prefix(layer).ok()) {
+            Some(inside) => (Path::new("/").join(inside), "put it into a volume and "),
+            None => (self.name_of(path).to_owned(), ""),
+        };
+        let reason = format!(
+            "{node} wrote `{line}` to {}. If that file is a log, {how}name it in `logs.files`, \
+             and such a line is a violation. If the line is harmless, match it in `logs.allowed`",
+            file.display()
+        );
+        Some(Observation::check_result(CHECK, Validity::Unknown(UnknownKind::Suspect), &reason))
+    }
+}
+
+impl Cluster {
+    /// Prepares the search of the nodes' files. `listed` are those that are searched anyway.
+    pub(super) fn open_unlisted_logs(&self, node: usize, host: &Arc<dyn Host>, listed: &[PathBuf]) {
+        let process = &self.processes.nodes[node];
+        let mut search = FileSearch { skipped: listed.to_vec(), ..FileSearch::default() };
+        // The directory of an attached node is not on its machine.
+        if !self.is_attached {
+            let directory = &process.directory;
+            search.began_with = Some(directory.clone());
+            search.roots.push(directory.clone());
+            if self.members[node].description.image.is_some() {
+                search.roots.extend(writable_layers(host.name()));
+            }
+            search.skipped.extend([process.data_directory.clone(), process.spec.log_file.clone()]);
+            let ours = ASSERTION_FILES.into_iter().chain([ASSERTIONS_ARCHIVE, "messages.txt"]);
+            search.skipped.extend(ours.map(|name| directory.join(name)));
+        }
+        lock(&self.unlisted_logs).push(UnlistedLogs {
+            node,
+            host: Arc::clone(host),
+            search,
+            searched_bytes: BTreeMap::new(),
+            crashes: 0,
+            has_started: false,
+            finding: None,
+        });
+    }
+
+    /// Notes what is in a node's files before it starts.
+    pub(super) async fn skip_unlisted_logs(&self, node: usize) -> Result<()> {
+        let all = Arc::clone(&self.unlisted_logs);
+        self.blocking(move |_| lock(&all).get_mut(node).map_or(Ok(()), UnlistedLogs::skip)).await
+    }
+
+    /// Notes which files the nodes have open.
+    pub(super) async fn discover_unlisted_logs(&self) -> Result<()> {
+        let all = Arc::clone(&self.unlisted_logs);
+        self.blocking(move |_| {
+            // A machine that does not answer is reported elsewhere.
+            lock(&all).iter_mut().for_each(|logs| drop(logs.discover()));
+            Ok(())
+        })
+        .await
+    }
+
+    /// Searches the files of the nodes whose exits are among `seen`.
+    pub(super) async fn search_unlisted_logs_after(&self, seen: &[Observation]) -> Result<()> {
+        let exited = seen.iter().filter_map(|seen| {
+            if let Observation::Exit { node, .. } = seen { Some(node.clone()) } else { None }
+        });
+        let exited: Vec<String> = exited.collect();
+        if exited.is_empty() {
+            return Ok(());
+        }
+        let all = Arc::clone(&self.unlisted_logs);
+        let rules = self.rules();
+        self.blocking(move |processes| {
+            for logs in lock(&all).iter_mut() {
+                if exited.iter().any(|name| name == logs.host.name()) {
+                    // What cannot be read now is left to the next search.
+                    let _ = logs.search(processes, &rules);
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Searches the files of all nodes for the last time. Returns a warning for each node on which
+    /// that fails. Blocks.
+    pub(super) fn close_unlisted_logs(&self) -> Vec<String> {
+        let rules = self.rules();
+        let search = |logs: &mut UnlistedLogs| {
+            let error = logs.search(&self.processes, &rules).err()?;
+            Some(format!("searching the files of {}: {error:#}", logs.host.name()))
+        };
+        lock(&self.unlisted_logs).iter_mut().filter_map(search).collect()
+    }
+
+    /// Returns the doubt that the first finding casts on the run, if there is one.
+    pub(super) fn doubt_of_unlisted_logs(&self) -> Option<Observation> {
+        lock(&self.unlisted_logs).iter().find_map(UnlistedLogs::doubt)
+    }
+
+    fn rules(&self) -> Rules {
+        Rules {
+            patterns: self.system.description.logs.clone(),
+            has_disk_faults: self.settings.disk_faults || self.settings.reboots,
+            system: self.system.directory.clone(),
+        }
+    }
+}
