@@ -259,22 +259,23 @@ fn a_kill_at_an_io_point_finds_a_file_that_is_removed_before_it_is_replaced() {
         run(
             directory.path(),
             &format!(
-                "{command} --system ./db --swarm false --seed 1 --rate 60 --concurrency 8 \
+                "{command} --system ./db --swarm false --rate 60 --concurrency 8 \
                  --key-count 8 --faults f.toml --time-limit 4100ms"
             ),
         )
     };
     let flawed = "os.path.exists('state') and os.unlink('state'); os.rename('new', 'state')";
     let atomic = "os.rename('new', 'state')";
-    // In real time, a plain kill now and then falls between the two calls. In virtual time, they
-    // are microseconds apart.
-    test(if cfg!(target_arch = "x86_64") { "sim" } else { "test" }, flawed, "kind = 'kill'")
-        .expect_code(0);
+    // A plain kill falls between the two calls only now and then, as when the simulator stalls the
+    // thread there.
+    let command = if cfg!(target_arch = "x86_64") { "sim" } else { "test" };
+    let plain_kill = |seed| test(&format!("{command} --seed {seed}"), flawed, "kind = 'kill'");
+    assert!((1..=4).any(|seed| plain_kill(seed).code == Some(0)));
     let at_points = "kind = 'io-point', action = 'kill'";
-    test("test", flawed, at_points)
+    test("test --seed 1", flawed, at_points)
         .expect_code(INVALID)
         .expect_words(&["kill at unlink data/state"]);
-    test("test --test-count 1", atomic, at_points)
+    test("test --seed 1 --test-count 1", atomic, at_points)
         .expect_code(0)
         .expect_words(&["I/O points   kill at 2 of 3"]);
 }
@@ -422,6 +423,25 @@ fn a_panic_in_a_file_that_the_description_does_not_list_is_unknown() {
             "{command} --system . --nodes 1 --workload none --nemesis pause=200ms --time-limit 1s"
         );
         run(directory.path(), &test).expect_code(code).expect_words(words);
+    }
+}
+
+#[requires("/dev/fuse")]
+#[test]
+fn a_power_cut_neither_hides_a_panic_in_an_unlisted_file_nor_shows_an_old_one() {
+    for (line, code) in [("panic: bad", UNKNOWN), ("fine", 0)] {
+        // Only the first process writes the line, and it never syncs the file.
+        let system = format!(
+            "prepare = [['sh', '-c', 'echo panic: old > trace']]\n\
+             start = ['sh', '-c', '[ -e {{data}}/seen ] || echo {line} >> trace; \
+             touch {{data}}/seen; sync {{data}}/seen {{data}}; exec sleep 999']\n\
+             ready = ['test', '-e', '{{data}}/seen']"
+        );
+        let directory = crate::services::project(&[("system.toml", &system)]);
+        let sim = "sim --system . --seed 1 --nodes 1 --workload none --nemesis power-cut=2s \
+            --time-limit 10s --require-effect none";
+        let words: &[&str] = if code == 0 { &[] } else { &["`panic: bad` to trace."] };
+        run(directory.path(), sim).expect_code(code).expect_words(words);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Searches the output of attached nodes, which the inventory's `process.output` prints.
 //!
-//! The command runs before and after the run. An engine may drop old lines meanwhile, so what is new
-//! is decided by counting lines, and not by their offsets.
+//! The command runs before and after the run. An engine may drop old lines meanwhile, so what is
+//! new is decided by counting lines, and not by their offsets.
 
 use std::collections::BTreeMap;
 use std::path::Path;

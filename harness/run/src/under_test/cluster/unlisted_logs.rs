@@ -1,7 +1,8 @@
 //! Searches the text files that a node appends to, although `logs.files` does not name them.
 //!
-//! Such a file need not be a log, so a panic in it makes the run unknown, and not invalid. The files
-//! are those in the node's directory and in its image, and those that it has open for writing.
+//! Such a file need not be a log, so a panic in it makes the run unknown, and not invalid. The
+//! files are those in the node's directory and in its image, and those that it has open for
+//! writing.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -31,7 +32,11 @@ pub(super) struct UnlistedLogs {
     node: usize,
     host: Arc<dyn Host>,
     search: FileSearch,
-    /// The length up to which each file has been searched, or was there before the node began.
+    /// The node's working directory. If that is on a disk with faults, a file gets a copy in the
+    /// node's directory at the first power cut, which has all of its lines.
+    works_in: PathBuf,
+    /// The length up to which each file has been searched, or was there before the node began, by
+    /// its [name](Self::name_of).
     searched_bytes: BTreeMap<PathBuf, u64>,
     /// The number of the node's crashes at the last search.
     crashes: usize,
@@ -48,21 +53,34 @@ struct Rules {
     system: PathBuf,
 }
 
+/// Returns whether Labrys has written a file in the node's directory: as the output of a command of
+/// the workload, as a copy of the node's data, or for the node's disk.
+fn is_ours(name: &Path) -> bool {
+    let Some(top) = name.iter().next() else { return false };
+    let top = top.to_string_lossy();
+    let number = top.trim_end_matches(".log").strip_prefix("command-");
+    number.is_some_and(|number| number.parse::<u64>().is_ok())
+        || top == "commands.log"
+        || top.starts_with("data.labrys-")
+        || top.starts_with("disk.json")
+}
+
 impl UnlistedLogs {
     /// Skips what is in the node's files before its first start.
     fn skip(&mut self) -> Result<()> {
         if !std::mem::replace(&mut self.has_started, true) {
             let files = self.host.text_files(&self.search)?;
-            self.searched_bytes =
-                files.into_iter().map(|(path, file)| (path, file.bytes)).collect();
+            for (path, file) in files {
+                self.searched_bytes.insert(self.name_of(&path).to_owned(), file.bytes);
+            }
         }
         Ok(())
     }
 
-    /// Returns the length of each file. One that the node has open elsewhere becomes a root, so that
-    /// it is still found after the node has exited.
-    fn discover(&mut self) -> Result<BTreeMap<PathBuf, u64>> {
-        let mut lengths = BTreeMap::new();
+    /// Returns each file's path and length by its name. One that the node has open elsewhere
+    /// becomes a root, so that it is still found after the node has exited.
+    fn discover(&mut self) -> Result<BTreeMap<PathBuf, (PathBuf, u64)>> {
+        let mut files = BTreeMap::new();
         for (path, file) in self.host.text_files(&self.search)? {
             if !self.search.roots.iter().any(|root| path.starts_with(root)) {
                 self.search.roots.push(path.clone());
@@ -70,9 +88,13 @@ impl UnlistedLogs {
                 let is_new = file.is_new || self.host.is_supervised();
                 self.searched_bytes.insert(path.clone(), if is_new { 0 } else { file.bytes });
             }
-            lengths.insert(path, file.bytes);
+            let name = self.name_of(&path).to_owned();
+            let has_copy = files.contains_key(&name) && path.starts_with(&self.works_in);
+            if !has_copy && !is_ours(&name) {
+                files.insert(name, (path, file.bytes));
+            }
         }
-        Ok(lengths)
+        Ok(files)
     }
 
     /// Searches what the files have gained. Call it after each exit of the node, so that the last
@@ -85,9 +107,9 @@ impl UnlistedLogs {
             has_disk_faults: rules.has_disk_faults,
             had_disk_errors: rules.has_disk_faults,
         };
-        for (path, bytes) in self.discover()? {
-            let searched = self.searched_bytes.insert(path.clone(), bytes).unwrap_or(0);
-            if bytes == searched || self.finding.is_some() || self.is_of_command(&path) {
+        for (name, (path, bytes)) in self.discover()? {
+            let searched = self.searched_bytes.get(&name).copied().unwrap_or(0);
+            if bytes == searched || self.finding.is_some() {
                 continue;
             }
             // A file that has shrunk was begun anew.
@@ -95,6 +117,7 @@ impl UnlistedLogs {
             let from = from.max(bytes.saturating_sub(MAX_GAIN_BYTES));
             // The node may have removed it since.
             let Ok(gained) = self.host.read_file_from(&path, from) else { continue };
+            self.searched_bytes.insert(name, bytes);
             let found = rules.patterns.scan(self.host.name(), &gained, &circumstances, |_| 0)?;
             if let Some(Observation::Invariant { what, .. }) = found.into_iter().next()
                 && !self.is_copy(&path, &gained, &rules.system)
@@ -107,16 +130,8 @@ impl UnlistedLogs {
 
     /// Returns the path that `logs.files` would give for a file.
     fn name_of<'p>(&self, path: &'p Path) -> &'p Path {
-        let directory = self.search.began_with.as_deref();
-        directory.and_then(|directory| path.strip_prefix(directory).ok()).unwrap_or(path)
-    }
-
-    /// Returns whether a file is the output of a command of the workload that ran on the node.
-    fn is_of_command(&self, path: &Path) -> bool {
-        let Some(top) = self.name_of(path).iter().next() else { return false };
-        let top = top.to_string_lossy();
-        let number = top.trim_end_matches(".log").strip_prefix("command-");
-        top == "commands.log" || number.is_some_and(|number| number.parse::<u64>().is_ok())
+        let Some(directory) = &self.search.began_with else { return path };
+        path.strip_prefix(&self.works_in).or(path.strip_prefix(directory)).unwrap_or(path)
     }
 
     /// Returns whether the node has only copied one of the description's files, such as a script.
@@ -162,6 +177,9 @@ impl Cluster {
                 search.roots.extend(writable_layers(host.name()));
             }
             search.skipped.extend([process.data_directory.clone(), process.spec.log_file.clone()]);
+            // One that is listed may be in both places.
+            let relative = listed.iter().filter_map(|path| path.strip_prefix(directory).ok());
+            search.skipped.extend(relative.map(|name| process.spec.working_directory().join(name)));
             let ours = ASSERTION_FILES.into_iter().chain([ASSERTIONS_ARCHIVE, "messages.txt"]);
             search.skipped.extend(ours.map(|name| directory.join(name)));
         }
@@ -169,6 +187,7 @@ impl Cluster {
             node,
             host: Arc::clone(host),
             search,
+            works_in: process.spec.working_directory().to_owned(),
             searched_bytes: BTreeMap::new(),
             crashes: 0,
             has_started: false,
