@@ -2,12 +2,10 @@
 
 The built-in model `ordered-kv` would work, but it checks all keys in one search. The model in this file checks each key prefix separately.
 """
-import collections, itertools, os
+import collections, itertools
 
 ready = {"f": "get", "key": "none/a", "range_end": "none/b", "limit": 0}
 NAMES, CLIENTS_PER_PREFIX, OPERATIONS_PER_PREFIX = "abcd", 5, 100
-# Each run has its own prefix, because an attached cluster still has the keys of earlier runs.
-RUN = f"labrys-{os.urandom(4).hex()}"
 values = itertools.count()
 progress = collections.Counter()
 
@@ -15,7 +13,7 @@ def generate(random, client):
     group = client // CLIENTS_PER_PREFIX
     while True:
         progress[group] += 1
-        prefix = f"{RUN}/{group}/{progress[group] // OPERATIONS_PER_PREFIX}/"
+        prefix = f"{group}/{progress[group] // OPERATIONS_PER_PREFIX}/"
         start, end = (prefix + name for name in sorted(random.sample(NAMES + "e", 2)))
         roll = random.random()
         if roll < 0.5:

@@ -5,6 +5,8 @@ FOLDER_SIZE = 30
 # Both stores keep small objects with their metadata, and large ones apart.
 SIZES = [16, 16, 4_000, 300_000]
 ready = {"f": "list", "key": "ready"}
+other_keys = []
+other_keys = []
 numbers = itertools.count()
 stored = []
 

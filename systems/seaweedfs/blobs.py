@@ -3,12 +3,13 @@ import itertools, labrys
 
 SIZES = [16, 4_000, 50_000]
 ready = {"f": "assign"}
+other_keys = []
 numbers = itertools.count()
 stored = []
 
 def generate(random, client):
     while True:
-        assigned = yield {"f": "assign"}
+        assigned = yield {"f": "assign", "key": "ids"}
         if assigned.ok:
             new = {"key": f"b{next(numbers)}", "value": assigned.result, "size": random.choice(SIZES)}
             if (yield {"f": "put", **new, "replica": random.randrange(2)}).ok:

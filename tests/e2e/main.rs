@@ -6,6 +6,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod attach;
 mod both_testbeds;
 mod broken;
 mod campaigns;

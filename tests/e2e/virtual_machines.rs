@@ -171,7 +171,9 @@ fn systemd_neither_shortens_a_kill_nor_hides_a_crash_and_nft_delays_packets() {
           { at-ms = 20000, duration-ms = 15000, kind = 'kill', target = 'n2' },
         ]",
     );
-    let test = TEST.replace("--testbed ssh --hosts hosts.toml", "--attach running.toml");
+    let test = TEST
+        .replace("--testbed ssh --hosts hosts.toml", "--attach running.toml")
+        .replace("--option election-timeout-ms=2000", "");
     machines.run(&format!("{test} --faults faults.toml --time-limit 60s")).expect_code(0);
     assert!(
         machines

@@ -8,11 +8,13 @@
 //! - [`testing`]: a simulated interpreter for testing generators.
 //! - [`client`]: the interface to a system under test. [`clients`] has external programs and test
 //!   clients.
+//! - [`keys`]: where an operation has its keys.
 //! - [`WORKLOADS`]: the table of workloads, which are defined in `workloads/`.
 
 pub mod client;
 pub mod clients;
 pub mod generator;
+pub mod keys;
 mod shared;
 pub mod testing;
 mod workloads;

@@ -3,6 +3,7 @@ import itertools, labrys
 
 STOCK = 20
 ready = {"f": "orders", "key": "none"}              # unrecorded; tells whether a node is ready
+other_keys = []                                     # only `key` names an item
 orders = itertools.count()                          # shared by all clients
 item = 0
 

@@ -69,6 +69,7 @@ fn interpreted(
         nodes: (1..=NODES)
             .map(|number| (format!("n{number}").into(), format!("10.0.0.{number}:1")))
             .collect(),
+        may_take_turns: false,
         operation_timeout: Duration::from_secs(1),
         seed: labrys_seed::Seed(0),
     };

@@ -148,6 +148,7 @@ fn running_cluster(config: &TestConfig) -> AttachedCluster {
     AttachedCluster {
         ports: config.hosts.machines.iter().take(config.nodes).map(Machine::client_port).collect(),
         seed: config.seed.fork("running-cluster").fork_index(now.as_nanos() as u64),
+        is_disposable: config.hosts.disposable,
     }
 }
 

@@ -8,7 +8,9 @@ use labrys_catalog::clients::ClusterSettings;
 use labrys_catalog::description::ClientKind;
 use labrys_catalog::system::{System, find_program, find_programs};
 use labrys_config::error::usage;
-use labrys_config::{Concurrency, NO_WORKLOAD, TestOptions, TestbedKind, interrupt, invalid};
+use labrys_config::{
+    Concurrency, NO_WORKLOAD, TestOptions, TestbedKind, interrupt, invalid, merge_options,
+};
 use labrys_seed::Seed;
 use labrys_testbed::namespaces::TestNamespaces;
 use labrys_testbed::{OBSERVER_ADDRESS, Testbed};
@@ -97,7 +99,8 @@ impl SystemCheck {
             Some(first) if !description.supports_register() => first,
             Some(_) | None => "register",
         };
-        let workload = self.workload.as_deref().unwrap_or(default).to_owned();
+        let workload = self.workload.as_ref().or(description.defaults.workload.as_ref());
+        let workload = workload.map_or(default, String::as_str).to_owned();
         system.check_workload(&workload).map_err(|problem| invalid("--workload", problem))?;
         Ok((system, workload))
     }
@@ -111,14 +114,16 @@ impl SystemCheck {
         directory: &Path,
     ) -> Result<bool> {
         let program = find_programs(system).and_then(|_| find_program(system))?;
-        let nodes = self.nodes.or(system.description.defaults.nodes).unwrap_or(3);
+        let defaults = &system.description.defaults;
+        let nodes = self.nodes.or(defaults.nodes).unwrap_or(3);
         let testbed = Testbed::netns(
             Some(namespaces),
             &system.description.node_names(nodes),
             &directory.join("nodes"),
         )?;
         let settings = ClusterSettings {
-            options: self.option.clone(),
+            options: merge_options(Some(self.option.clone()), defaults.option.clone())
+                .unwrap_or_default(),
             observer_address: Some(OBSERVER_ADDRESS.into()),
             clients_log: directory.join(CLIENTS_LOG),
             scratch: Some(directory.to_owned()),

@@ -10,6 +10,7 @@ use labrys_config::run_directory::RunDirectory;
 use labrys_config::{Sweep, TestOptions, interrupt};
 use labrys_reports::cause::{Cause, Rate};
 use labrys_run::campaign_file::CampaignFile;
+use labrys_run::resolve::chosen;
 use labrys_run::runner::RunRequest;
 use labrys_sanitize::shell;
 use serde_json::json;
@@ -158,13 +159,12 @@ fn read_campaign(arguments: &Arguments) -> anyhow::Result<Option<CampaignFile>> 
 /// Returns the run to shrink. Options without a file or a testbed mean what they mean to
 /// `labrys sim`.
 fn request(arguments: &Arguments) -> anyhow::Result<RunRequest> {
-    let given = TestOptions { swarm: Some(false), ..arguments.options.clone() };
+    let given = arguments.options.clone();
     let request = match read_campaign(arguments)? {
-        Some(file) => file.request(given.or(file.options.clone())),
-        None if given.testbed.is_none() => {
-            RunRequest::new(simulated_options(arguments.options.clone(), None)?)
-        }
-        None => RunRequest::new(given),
+        Some(file) => file.request(chosen(given, Some(file.options.clone()))?),
+        None if given.testbed.is_none() => RunRequest::new(simulated_options(given, None)?),
+        // On a named testbed, only the flags describe the run, as if they were a campaign.
+        None => RunRequest::new(chosen(given, Some(TestOptions::default()))?),
     };
     anyhow::ensure!(
         request.options.seed.is_some(),

@@ -1,9 +1,9 @@
 //! `labrys sim`: `labrys test` in the simulator.
 
 use labrys_config::{ConfigError, TestOptions, TestbedKind, invalid};
-use labrys_faults::types::DiskKind;
+use labrys_run::resolve::chosen;
 
-use super::test::{RunArguments, merged};
+use super::test::RunArguments;
 use crate::exit::Outcome;
 
 const EXAMPLES: &str = "\
@@ -45,12 +45,5 @@ pub(super) fn simulated_options(
             format!("this command runs in the simulator, not on `{testbed}`. Remove --testbed");
         return Err(invalid("--testbed", problem));
     }
-    // These options apply only to real nodes.
-    let file = file.map(|file| TestOptions {
-        hosts: None,
-        clock_by: None,
-        disk: file.disk.filter(|disk| *disk != DiskKind::Ext4),
-        ..file
-    });
-    Ok(TestOptions { testbed: Some(TestbedKind::Sim), ..merged(given, file) })
+    chosen(TestOptions { testbed: Some(TestbedKind::Sim), ..given }, file)
 }

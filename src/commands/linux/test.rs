@@ -9,6 +9,7 @@ use labrys_config::run_directory::RunDirectory;
 use labrys_config::{ConfigError, TestConfig, TestOptions, TestbedKind, interrupt};
 use labrys_run::campaign_file::CampaignFile;
 use labrys_run::recorded::runs;
+use labrys_run::resolve::chosen;
 use labrys_run::runner::RunRequest;
 
 use super::series::{self, SeriesArguments};
@@ -73,17 +74,30 @@ pub struct RunArguments {
 }
 
 impl RunArguments {
-    /// Returns the options of the command line, and those that reproduce the bug named by `--bug`.
-    fn given(&self) -> Result<TestOptions, ConfigError> {
-        let mut given = self.options.clone();
-        given.command = (!self.words.is_empty()).then(|| self.words.clone());
-        let Some(name) = &self.bug else { return Ok(given) };
-        let system = given.system.take().unwrap_or_default();
-        let options = given.or(labrys_catalog::bugs::find(&system, name)?.options(self.control));
-        Ok(TestOptions { swarm: options.swarm.or(Some(false)), ..options })
+    /// Returns the options of the command line.
+    fn given(&self) -> TestOptions {
+        let command = (!self.words.is_empty()).then(|| self.words.clone());
+        TestOptions { command, ..self.options.clone() }
     }
 
-    /// Runs the test. `merge` gets the options of the command line, and those of the campaign file.
+    /// Returns the options of the command line, and those of the campaign `file` or of `--bug`.
+    fn sources(
+        &self,
+        file: Option<&CampaignFile>,
+    ) -> Result<(TestOptions, Option<TestOptions>), ConfigError> {
+        let mut given = self.given();
+        let Some(name) = &self.bug else {
+            return Ok((given, file.map(|file| file.options.clone())));
+        };
+        // The bug's test names the system again, with the version that it needs.
+        let bug = labrys_catalog::bugs::find(&given.system.take().unwrap_or_default(), name)?;
+        let test = bug.options(self.control);
+        // Unlike a campaign file, it runs on the testbed that it names.
+        given.testbed = given.testbed.or(test.testbed);
+        Ok((given, Some(test)))
+    }
+
+    /// Runs the test. `merge` gets the options of the command line, and those of the campaign.
     pub(super) fn run(
         &self,
         merge: impl FnOnce(TestOptions, Option<TestOptions>) -> Result<TestOptions, ConfigError>,
@@ -91,32 +105,24 @@ impl RunArguments {
         Pipeline::run(&self.outputs, |pipeline| {
             let file = self.campaign.as_ref().map(|path| CampaignFile::read(path, &progress::tell));
             let file = file.transpose().map_err(Failure::of)?;
-            let from_file = file.as_ref().map(|file| file.options.clone());
-            let options = self.given().and_then(|given| merge(given, from_file));
+            let options =
+                self.sources(file.as_ref()).and_then(|(given, campaign)| merge(given, campaign));
             execute(options.map_err(Failure::usage)?, self, file.as_ref(), pipeline)
         })
     }
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
-    arguments.shared.run(|mut given, mut file| {
-        // `labrys sim` replays a simulated run. This command tries its faults on real nodes.
-        if let Some(file) = &mut file {
-            file.testbed.take_if(|testbed| *testbed == TestbedKind::Sim);
-        }
+    arguments.shared.run(|mut given, campaign| {
         if let Some(hosts) = &arguments.attach {
             (given.testbed, given.hosts) = (Some(TestbedKind::Attached), Some(hosts.clone()));
         }
-        Ok(merged(given, file))
+        // `labrys sim` replays a simulated run. This command tries its faults on real nodes.
+        if campaign.as_ref().is_some_and(|campaign| campaign.testbed == Some(TestbedKind::Sim)) {
+            given.testbed.get_or_insert_default();
+        }
+        chosen(given, campaign)
     })
-}
-
-/// Merges the command line with the campaign file.
-pub(super) fn merged(given: TestOptions, file: Option<TestOptions>) -> TestOptions {
-    // A file describes one particular test, so nothing is randomized by default.
-    let randomize = file.is_none();
-    let options = given.or(file.unwrap_or_default());
-    TestOptions { swarm: options.swarm.or(Some(randomize)), ..options }
 }
 
 /// Executes one run or a series, on any testbed. `file` is the campaign file, if the options come
@@ -145,7 +151,7 @@ fn execute(
     }
     options.seed.get_or_insert_with(random_seed);
     let request = match file {
-        Some(file) => file.single_request(options, &arguments.given().map_err(Failure::usage)?),
+        Some(file) => file.single_request(options, &arguments.given()),
         None => RunRequest::new(options),
     };
     let (config, system) = request.configure().map_err(Failure::usage)?;

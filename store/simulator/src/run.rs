@@ -90,7 +90,9 @@ pub fn run(run: &Config, budget: Budget<'_>, is_traced: bool) -> Result<Simulate
     let plan = planned(config)?;
     let mut world = World::new(run, client_options(config)?, store_options(run)?, &plan.schedule);
     world.trace.is_kept = is_traced;
-    let mut workload = labrys_workloads::build(&config.workload, &config.workload_options())?;
+    // The store's clients reach the leader through any node, so no node needs a writer of its own.
+    let options = labrys_workloads::WorkloadOptions { nodes: 1, ..config.workload_options() };
+    let mut workload = labrys_workloads::build(&config.workload, &options)?;
     let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
     let steps = PlannedFaults::new(&plan.schedule, ends_ms, world.nemesis.signals());
     let skipped_faults = steps.skipped_faults();

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use labrys_workloads::keys::KeyPlace;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
@@ -95,6 +96,8 @@ pub(crate) struct Hello {
     /// The built-in model that checks a workload's histories.
     pub model: Option<String>,
     pub ready: Option<Generated>,
+    /// Where a workload's operations have keys, apart from `key`.
+    pub other_keys: Option<Vec<KeyPlace>>,
 }
 
 /// A model, checker or workload in a file. This is not a running process: each check or workload

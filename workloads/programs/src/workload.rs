@@ -17,6 +17,7 @@ use labrys_seed::Seed;
 use labrys_workloads::generator::{
     BoxGenerator, GeneratorExt, Next, Thread, clients, each_thread, in_sequence, phases,
 };
+use labrys_workloads::keys::{KeyCheck, KeyPlace};
 use labrys_workloads::{Op, Workload, WorkloadOptions};
 use serde::Deserialize;
 
@@ -78,6 +79,8 @@ struct Shared {
     program: Program,
     process: Mutex<Process>,
     options: WorkloadOptions,
+    /// Set if the keys of the operations are moved.
+    keys: Option<Mutex<KeyCheck>>,
     error: OnceLock<ProgramError>,
     /// For each phase that did not complete, the reason.
     incomplete: [OnceLock<String>; 3],
@@ -91,6 +94,12 @@ impl Program {
     #[must_use]
     pub fn probe(&self) -> Option<Op> {
         self.hello.ready.clone().map(Op::from)
+    }
+
+    /// Returns where the workload's operations have keys, apart from `key`.
+    #[must_use]
+    pub fn other_keys(&self) -> &[KeyPlace] {
+        self.hello.other_keys.as_deref().unwrap_or_default()
     }
 
     /// Fails unless the program is a workload.
@@ -117,10 +126,12 @@ impl Program {
     ) -> Result<Session, ProgramError> {
         self.require_workload()?;
         let (process, _) = self.start().map_err(|failure| self.error(failure, |_| None))?;
+        let keys = KeyCheck::new(self.hello.other_keys.clone(), &options.model);
         Ok(Session(Arc::new(Shared {
             program: self.clone(),
             process: Mutex::new(process),
             options: options.clone(),
+            keys: options.moves_keys.then(|| Mutex::new(keys)),
             error: OnceLock::new(),
             incomplete: Default::default(),
             reading: Mutex::default(),
@@ -163,6 +174,20 @@ impl Session {
     pub fn incomplete_final_phase(&self) -> Option<&str> {
         let cut_short = (!self.reading().is_empty()).then_some("the run ended first");
         self.0.incomplete[Phase::Final as usize].get().map(String::as_str).or(cut_short)
+    }
+
+    /// Fails if the keys are moved, and those of `op` cannot be.
+    fn admit(&self, op: &Op) -> Result<(), String> {
+        let Some(keys) = &self.0.keys else { return Ok(()) };
+        let admitted = keys.lock().unwrap_or_else(PoisonError::into_inner).admit(op);
+        admitted.map_err(|problem| {
+            format!(
+                "`{}` was not sent, because it could reach the attached cluster's own data: \
+                 {problem}. If that data may be overwritten, add `disposable = true` to \
+                 hosts.toml instead (docs/ssh.md)",
+                op.f
+            )
+        })
     }
 
     fn reading(&self) -> MutexGuard<'_, BTreeSet<usize>> {
@@ -305,6 +330,7 @@ impl Client {
             }
             NextResponse { operation: Some(operation), .. } => {
                 let op = Op::from(operation);
+                self.session.admit(&op)?;
                 self.last = Some(op.clone());
                 Next::Run(op)
             }

@@ -262,6 +262,10 @@ pub struct WorkloadOptions {
     /// The model that will check the history. It matters only if it names the workload's weaker
     /// checker, which needs a different variant of the workload. See [`WorkloadEntry::weaker`].
     pub model: String,
+    /// Whether the keys are moved away from a cluster's own data. A user's workload then fails at
+    /// an operation whose keys cannot be moved.
+    #[serde(skip)]
+    pub moves_keys: bool,
 }
 
 impl Default for WorkloadOptions {
@@ -281,6 +285,7 @@ impl Default for WorkloadOptions {
             nodes: 1,
             recovery_ms: 30_000,
             model: String::new(),
+            moves_keys: false,
         }
     }
 }
@@ -496,6 +501,12 @@ impl WorkloadEntry {
     pub fn clients(&self) -> &'static str {
         if self.name == sessions::NAME { register::NAME } else { self.name }
     }
+
+    /// Returns whether a thread may go on as a new process on another node. The final phase of a
+    /// [weaker](WorkloadEntry::weaker) variant relies on the node that it has seen catch up.
+    pub fn lets_clients_move(&self, options: &WorkloadOptions) -> bool {
+        self.weaker.is_none_or(|(model, _)| ModelId::named(&options.model) != Some(model))
+    }
 }
 
 /// Validates `options` and builds the workload called `name`.
@@ -559,6 +570,33 @@ mod tests {
             };
             assert_eq!(run(1), run(1), "{}", entry.name);
             assert_ne!(run(1), run(2), "{}", entry.name);
+        }
+    }
+
+    #[test]
+    fn every_node_with_a_client_gets_writes_in_every_workload() {
+        let is_write = |event: &&Event| match transactions::steps_in(&event.value) {
+            Some(steps) if &*event.f == "txn" => {
+                steps.iter().any(|step| step.action != transactions::Action::Read)
+            }
+            _ => !["read", "get", "poll", "fetch"].contains(&&*event.f),
+        };
+        for entry in WORKLOADS {
+            let most = if entry.name == register::NAME { 12 } else { 4 };
+            let sizes =
+                (1..=most).flat_map(|threads| (1..=threads).map(move |keys| (threads, keys)));
+            for ((concurrency, key_count), nodes) in sizes.flat_map(|it| [(it, 3), (it, 5)]) {
+                let options =
+                    WorkloadOptions { concurrency, key_count, nodes, ..Default::default() };
+                let generator = build(entry.name, &options).expect(entry.name).generator;
+                let simulated = Simulation::new(concurrency).operation_limit(300).run(generator);
+                let node_of = |event: &Event| {
+                    event.process.number().expect("a client") as usize % concurrency % nodes
+                };
+                let written: std::collections::BTreeSet<usize> =
+                    simulated.invocations().filter(is_write).map(node_of).collect();
+                assert_eq!(written.len(), nodes.min(concurrency), "{}: {options:?}", entry.name);
+            }
         }
     }
 

@@ -3,7 +3,8 @@
 //! The generator follows Jepsen's linearizable register. Each group of threads works on its own key
 //! for a bounded number of operations and processes. Half of a group only reads, so that reads
 //! continue while writers wait for timeouts. In the other half, one operation in three is a write,
-//! and the rest are compare-and-sets.
+//! and the rest are compare-and-sets. A reader whose node has no writer does both, because that node
+//! may be the only one that accepts writes.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
@@ -19,15 +20,20 @@
 //! only on its own completions.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
-use labrys_history::Value;
+use labrys_history::{Event, Value};
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
 
 use super::outages::reading_after_outages;
 use super::{Round, Update, Workload, WorkloadOptions, WrittenValues};
 use crate::Op;
-use crate::generator::{BoxGenerator, GeneratorExt, from_fn, mix_weighted, repeat, reserve};
+use crate::generator::{
+    BoxGenerator, Context, Generator, GeneratorExt, Invocation, Peek, Thread, from_fn,
+    mix_weighted, repeat, reserve,
+};
+use crate::shared::Shared;
 
 /// The workload's name.
 pub const NAME: &str = "register";
@@ -69,13 +75,13 @@ impl RegisterOp {
 
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let threads = options.threads_per_key();
-    // After a failover, the only node that accepts writes may be one that only readers use. So in
-    // the final phase every thread writes.
+    let also_writing = Arc::new(readers_that_must_write(options));
+    // The final phase should end soon, so there every thread writes.
     let readers = move |round| if round == Round::Main { threads / 2 } else { 0 };
     let WorkloadOptions { values, compare_and_set, reads_after_outages, .. } = *options;
     let updates = move || Updates { values, compare_and_set, written: 0, recent: VecDeque::new() };
     let on_key = move |_: &Value, seed: Seed, round: Round| {
-        let inner = operations(readers(round), updates(), seed);
+        let inner = operations(readers(round), &also_writing, updates(), seed);
         if reads_after_outages && round == Round::Main {
             reading_after_outages(inner, read_instead)
         } else {
@@ -99,15 +105,66 @@ fn read_instead(op: Op, seen: &BTreeSet<Value>) -> Op {
     if &*op.f == "write" && seen.is_empty() { read() } else { op }
 }
 
+/// Returns one reading thread of each node that has no other threads.
+fn readers_that_must_write(options: &WorkloadOptions) -> BTreeSet<Thread> {
+    let size = options.threads_per_key();
+    // The last group also gets the threads that remain.
+    let grouped = options.concurrency / size * size;
+    let is_reader = |thread: &usize| *thread < grouped && thread % size < size / 2;
+    let nodes = options.nodes.max(1);
+    let only_reads =
+        |first: &usize| (*first..options.concurrency).step_by(nodes).all(|it| is_reader(&it));
+    (0..nodes.min(options.concurrency)).filter(only_reads).map(Thread::Client).collect()
+}
+
 /// Returns an endless generator for one key.
-fn operations(readers: usize, mut updates: Updates, seed: Seed) -> BoxGenerator {
-    let updates = from_fn(seed.fork("updates"), move |rng| updates.next(rng)).boxed();
+fn operations(
+    readers: usize,
+    also_writing: &Arc<BTreeSet<Thread>>,
+    updates: Updates,
+    seed: Seed,
+) -> BoxGenerator {
+    let updates = Shared::new(updates);
+    let of_writers = updates.clone();
+    let writers = from_fn(seed.fork("updates"), move |rng| of_writers.lock().next(rng)).boxed();
     if readers == 0 {
         // Each thread issues reads, writes and compare-and-sets in the ratio 1:1:2.
-        return mix_weighted(seed.fork("mix"), vec![(1, repeat(read()).boxed()), (3, updates)])
+        return mix_weighted(seed.fork("mix"), vec![(1, repeat(read()).boxed()), (3, writers)])
             .boxed();
     }
-    reserve(vec![(readers, repeat(read()).boxed())], updates).boxed()
+    let reading = Readers {
+        reads: repeat(read()).boxed(),
+        also_writing: Arc::clone(also_writing),
+        updates,
+        rng: seed.fork("readers").rng(),
+    };
+    reserve(vec![(readers, reading.boxed())], writers).boxed()
+}
+
+/// The readers of one key. Half of the operations of those that are `also_writing` are updates.
+struct Readers {
+    reads: BoxGenerator,
+    also_writing: Arc<BTreeSet<Thread>>,
+    updates: Shared<Updates>,
+    rng: Rng,
+}
+
+impl Generator for Readers {
+    fn peek(&mut self, context: &Context<'_>) -> Peek {
+        self.reads.peek(context)
+    }
+
+    fn take(&mut self, context: &Context<'_>) -> Invocation {
+        let mut invocation = self.reads.take(context);
+        if self.also_writing.contains(&invocation.thread) && self.rng.random() {
+            invocation.op = self.updates.lock().next(&mut self.rng);
+        }
+        invocation
+    }
+
+    fn update(&mut self, context: &Context<'_>, event: &Event) {
+        self.reads.update(context, event);
+    }
 }
 
 /// Produces writes and compare-and-sets.

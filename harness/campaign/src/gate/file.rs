@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use labrys_config::files::{parse_toml, read_input};
-use labrys_config::{ConfigError, TestOptions};
+use labrys_config::{ConfigError, TestOptions, invalid};
+use labrys_run::resolve::chosen;
 use labrys_run::runner::configure;
 use labrys_seed::Seed;
 use schemars::JsonSchema;
@@ -126,15 +127,33 @@ impl Campaign {
             Campaign::Options(options) if *options == TestOptions::default() => {
                 TestOptions { swarm: Some(true), ..TestOptions::default() }
             }
-            Campaign::Options(options) => options.with_hosts_read(directory)?,
+            Campaign::Options(options) => {
+                refuse_keys_of_gate(&options)?;
+                options.with_hosts_read(directory)?
+            }
         };
         // The campaign's name overrides any name in its options, so that run directories and
         // signatures use the same name.
         let own = TestOptions { name: Some(name.to_owned()), ..TestOptions::default() };
-        let options = own.or(options);
+        // `swarm` stays as it is written, because the checksum of saved progress covers it.
+        let options = TestOptions { swarm: options.swarm, ..chosen(own, Some(options))? };
         configure(&options, Seed(0))?;
         Ok(options)
     }
+}
+
+/// Refuses the options that a gate sets itself. A campaign file may have them for other commands.
+fn refuse_keys_of_gate(options: &TestOptions) -> Result<(), ConfigError> {
+    if options.seed.is_some() && options.violation.is_none() {
+        return Err(invalid("seed", "a gate chooses the seeds. Remove it, and use --seed"));
+    }
+    if options.out.is_some() {
+        return Err(invalid("out", "a gate has one directory. Remove it, and use --out"));
+    }
+    if options.name.is_some() {
+        return Err(invalid("name", "the table's name is the campaign's. Remove it"));
+    }
+    Ok(())
 }
 
 impl<'de> Deserialize<'de> for Campaign {
@@ -218,6 +237,17 @@ mod tests {
     }
 
     #[test]
+    fn a_campaign_gets_the_failover_time_of_its_description() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("gate.toml");
+        let text = "budget = '1m'\n[campaigns.a]\noption = ['election-timeout-ms=700']";
+        std::fs::write(&file, text).expect("written");
+        let campaigns = GateFile::read(&file).expect("a gate").campaigns;
+        let (config, _) = configure(&campaigns["a"], Seed(1)).expect("a configuration");
+        assert_eq!(config.failover_time, Duration::from_millis(700));
+    }
+
+    #[test]
     fn errors_name_their_location() {
         for (text, expected) in [
             ("budget = '1m'\n[campaigns]", "gate.toml: no campaign"),
@@ -229,6 +259,8 @@ mod tests {
                 "options of `labrys test`, or the path of a file",
             ),
             ("budget = '1m'\n[campaigns.a]\nnodes = 0", "campaign `a`: --nodes: 0 is not between"),
+            ("budget = '1m'\n[campaigns.a]\nseed = 1", "campaign `a`: seed: a gate chooses"),
+            ("budget = '1m'\n[campaigns.a]\nsync-latency = '1ms'", "only the simulator can"),
             ("budget = '1m'\n[campaigns]\na = 'absent.toml'", "absent.toml"),
             ("budget = '1m'\nwaivers = 'absent.toml'\n[campaigns.a]", "absent.toml"),
         ] {

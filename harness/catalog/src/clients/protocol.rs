@@ -41,6 +41,11 @@ pub trait Protocol: Send + Sync {
         false
     }
 
+    /// Returns the system options that the clients read although no setting names them.
+    fn client_options(&self) -> &'static [&'static str] {
+        &[]
+    }
+
     /// Returns additional arguments for the start command, such as those that enable failpoints.
     fn node_arguments(&self, _settings: &ClusterSettings) -> Vec<String> {
         Vec::new()

@@ -9,6 +9,7 @@ use labrys_history::Value;
 use labrys_seed::Seed;
 use labrys_testbed::RemotePrograms;
 use labrys_workloads::Op;
+use labrys_workloads::keys::KeyPlace;
 
 use crate::description::Description;
 
@@ -26,9 +27,11 @@ pub enum NodeClock {
 pub struct AttachedCluster {
     /// The client port of each node. `None` means the description's port.
     pub ports: Vec<Option<u16>>,
-    /// The seed of the offset that is added to every key. It differs in every run, because the data
-    /// of earlier runs is still there.
+    /// The seed of the offset or prefix that is added to every key. It differs in every run,
+    /// because the data of earlier runs is still there.
     pub seed: Seed,
+    /// Whether the cluster's data may be overwritten, so that keys stay as they are.
+    pub is_disposable: bool,
 }
 
 /// A run's settings for the system under test.
@@ -76,6 +79,8 @@ pub struct ClusterSettings {
     /// Whether the workload is a file. If so, an `ok` reply without a value is recorded as nil.
     /// Otherwise it is recorded with the operation's argument.
     pub has_own_workload: bool,
+    /// Where the operations of that file have further keys.
+    pub other_keys: Vec<KeyPlace>,
 }
 
 impl ClusterSettings {
@@ -101,6 +106,7 @@ impl ClusterSettings {
             probe: Some(register_probe()),
             workload: "",
             has_own_workload: false,
+            other_keys: Vec::new(),
         }
     }
 

@@ -76,6 +76,10 @@ pub struct Inventory {
     /// Whether faults may be injected into a cluster that Labrys did not start.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub faults: bool,
+    /// Whether a run may overwrite the data of a cluster that Labrys did not start. Keys are then
+    /// sent as the workload writes them, and must be empty when a run begins.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub disposable: bool,
     /// How to find the nodes' processes in a cluster that Labrys did not start. Required for pauses
     /// and kills, and to notice crashes.
     pub process: Option<RunningProcess>,
@@ -186,6 +190,7 @@ impl Inventory {
     /// Returns whether it has keys that only make sense for a cluster that is already running.
     pub fn is_of_running_cluster(&self) -> bool {
         self.faults
+            || self.disposable
             || self.host.is_some()
             || self.process.is_some()
             || self.machines.iter().any(|machine| machine.client_port().is_some())

@@ -194,9 +194,11 @@ impl TestConfig {
                 ),
             )?;
         }
-        for (key, is_set) in
-            [("process", self.hosts.process.is_some()), ("host", self.hosts.host.is_some())]
-        {
+        for (key, is_set) in [
+            ("process", self.hosts.process.is_some()),
+            ("host", self.hosts.host.is_some()),
+            ("disposable", self.hosts.disposable),
+        ] {
             check(
                 !is_set || is_attached,
                 "--hosts",

@@ -1,8 +1,7 @@
 //! The configuration of a test.
 //!
-//! [`TestOptions`] declares each option once, for both flags and TOML files. Flags override the
-//! file, and the file overrides the defaults. Unset options can also be randomized from the seed,
-//! which is called swarm testing (see `labrys-run`).
+//! [`TestOptions`] declares each option once, for both flags and TOML files. `labrys_run::resolve`
+//! merges them with a system's defaults and with the values that the seed chooses.
 //!
 //! [`TestConfig`] is the resolved configuration. A run records it as `test.toml`, which is itself a
 //! valid campaign file (a TOML file of test options): `labrys test RUN_DIR/test.toml` repeats the
@@ -139,6 +138,10 @@ macro_rules! options {
                 if self.nemesis.is_some() && other.nemesis.is_some() {
                     other.unavailable = None;
                 }
+                // A list of faults would replace the kinds that are meant to override it.
+                if self.nemesis.is_some() {
+                    other.faults.take_if(|faults| !faults.0.is_empty());
+                }
                 self.option = merge_options(self.option, other.option.take());
                 self.secret = merge_options(self.secret, other.secret.take());
                 TestOptions {
@@ -264,7 +267,8 @@ options! {
     nemesis_interval: Duration [serde "humantime_serde"] = Duration::from_secs(5);
     /// Roughly how long the system takes to elect a leader
     ///
-    /// Random fault durations and lease lengths scale with it
+    /// Random fault durations and lease lengths scale with it. Defaults to the `failover-time` of
+    /// the system's description, if it has one
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     failover_time: Duration [serde "humantime_serde"] = Duration::from_secs(1);
     /// Length of each fault-free period, in which the cluster can recover; 0s disables these
@@ -581,6 +585,7 @@ impl TestConfig {
             nodes: self.nodes,
             recovery_ms: milliseconds(self.recovery_timeout()),
             model: self.model.clone(),
+            moves_keys: self.testbed == TestbedKind::Attached && !self.hosts.disposable,
             ..defaults
         }
     }

@@ -45,7 +45,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use labrys_history::{Clock, EventKind, Text};
+use labrys_history::{Clock, EventKind, Text, is_answer};
 use labrys_seed::Seed;
 use labrys_workloads::ClientFactory;
 use labrys_workloads::generator::{Generator, Invocation, Peek, Thread, Threads};
@@ -66,11 +66,24 @@ pub struct InterpreterConfig {
     /// Name and address (`host:port`) of each node. Thread t is bound to node t modulo their
     /// number.
     pub nodes: Vec<(Text, String)>,
+    /// Whether threads take turns on the nodes if there are too few for all. Process p is then
+    /// bound to node p modulo their number, and is soon retired.
+    pub may_take_turns: bool,
     /// The timeout passed to clients.
     pub operation_timeout: Duration,
     /// Seeds the choice among free threads.
     pub seed: Seed,
 }
+
+impl InterpreterConfig {
+    fn takes_turns(&self) -> bool {
+        self.may_take_turns && self.client_threads < self.nodes.len()
+    }
+}
+
+/// A turn on a node ends after this many operations, or at one without an answer. Longer turns open
+/// fewer clients, but reach the last node later.
+const OPERATIONS_PER_TURN: u32 = 20;
 
 /// The components that the interpreter drives.
 #[allow(missing_docs, reason = "self-explanatory")]
@@ -109,6 +122,8 @@ impl Counters {
 pub struct Interpreter {
     clock: Arc<dyn Clock>,
     threads: Threads,
+    /// The number of operations in the present turn of each client thread, if they take turns.
+    turns: Option<Vec<u32>>,
     counters: Arc<Counters>,
     raised_timeout: Arc<OnceLock<Duration>>,
     clients: Vec<WorkerHandle>,
@@ -157,6 +172,7 @@ impl Interpreter {
             clock,
             threads: Threads::new(config.client_threads, config.seed.fork("threads"))
                 .with_nemeses(nemesis.len()),
+            turns: config.takes_turns().then(|| vec![0; config.client_threads]),
             counters: Arc::default(),
             raised_timeout,
             clients,
@@ -258,10 +274,18 @@ impl Interpreter {
 
     fn completed(&mut self, generator: &mut dyn Generator, report: Report) -> Result<()> {
         let (thread, event) = report?;
-        self.threads.release(thread, event.kind == EventKind::Info);
-        if let Thread::Client(_) = thread {
+        let mut retires = event.kind == EventKind::Info;
+        if let Thread::Client(number) = thread {
             self.counters.count(event.kind);
+            if let Some(turns) = &mut self.turns {
+                turns[number] += 1;
+                if turns[number] == OPERATIONS_PER_TURN || !is_answer(event.kind, event.error()) {
+                    turns[number] = 0;
+                    retires = true;
+                }
+            }
         }
+        self.threads.release(thread, retires);
         generator.update(&self.threads.context(event.time_ns), &event);
         Ok(())
     }

@@ -118,6 +118,7 @@ impl Fixture {
                 nodes: (1..=5)
                     .map(|number| (format!("n{number}").into(), format!("10.0.0.{number}:1")))
                     .collect(),
+                may_take_turns: false,
                 operation_timeout: Duration::from_secs(1),
                 seed: Seed(0),
             },
@@ -257,6 +258,23 @@ async fn consecutive_generators_share_processes_and_clients() {
     assert_eq!(sink.events().len(), 12);
     assert_eq!(script.opened(), [(0, 0)]);
     assert_eq!(script.dropped.load(Ordering::SeqCst), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn too_few_threads_take_turns_on_all_nodes() {
+    for threads in 1..=5 {
+        for outcome in [Outcome::Ok(Value::Nil), Outcome::Fail { error: Value::from("refused") }] {
+            let script = Scripted::new(move |_, _| std::future::ready(outcome.clone()));
+            let mut fixture = Fixture::new(threads, script.clone());
+            fixture.config.may_take_turns = true;
+            let events = fixture.run(reads(200)).await.events;
+            let opened: BTreeMap<u64, usize> = script.opened().into_iter().collect();
+            assert_eq!(opened.len(), script.opened().len(), "a process has one connection");
+            assert!((0..5).all(|node| opened.values().any(|it| *it == node)), "{opened:?}");
+            assert!(threads < 5 || opened.len() == 5, "enough threads keep their nodes");
+            assert_eq!(events.len(), 400);
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

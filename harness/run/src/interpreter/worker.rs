@@ -64,6 +64,8 @@ struct OpenClient {
 
 pub(super) struct Worker {
     number: usize,
+    /// The index of the node for which clients are opened.
+    node: usize,
     context: Arc<WorkerContext>,
     opened: Option<OpenClient>,
     backoff: Backoff,
@@ -71,8 +73,9 @@ pub(super) struct Worker {
 
 impl Worker {
     pub fn new(number: usize, context: Arc<WorkerContext>) -> Worker {
-        let backoff = Backoff::new(context.answers[number % context.answers.len()].clone());
-        Worker { number, context, opened: None, backoff }
+        let node = number % context.answers.len();
+        let backoff = Backoff::new(context.answers[node].clone());
+        Worker { number, node, context, opened: None, backoff }
     }
 
     /// Runs until the scheduler is dropped, then closes the client.
@@ -131,16 +134,12 @@ impl Worker {
         self.context.config.operation_timeout.max(raised)
     }
 
-    fn bound_node(&self) -> usize {
-        self.number % self.context.config.nodes.len().max(1)
-    }
-
     /// Returns the name of the node that the last operation was sent to, or `None` if the client
     /// reports a node that is not in the cluster.
     fn last_node(&self) -> Option<Text> {
         let nodes = &self.context.config.nodes;
         let node = match self.opened.as_ref().and_then(|opened| opened.client.last_node()) {
-            None => nodes.get(self.bound_node()),
+            None => nodes.get(self.node),
             Some(named) => find_node(nodes, named),
         };
         node.map(|(name, _)| name.clone())
@@ -152,7 +151,10 @@ impl Worker {
             return Ok(());
         }
         self.abandon();
-        let node = self.bound_node();
+        if self.context.config.takes_turns() {
+            self.node = (process % self.context.config.nodes.len() as u64) as usize;
+        }
+        let node = self.node;
         let opening = catch(self.context.components.clients.open(process, node));
         let why = match tokio::time::timeout(OPEN_TIMEOUT, opening).await {
             Ok(Ok(Ok(client))) => {

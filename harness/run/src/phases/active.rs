@@ -146,6 +146,11 @@ impl<'a> ActiveRun<'a> {
                 .into_iter()
                 .map(|(name, address)| (name.into(), address))
                 .collect(),
+            // A user's workload may rely on the node or the connection of a client.
+            may_take_turns: matches!(
+                workload,
+                Source::BuiltIn(entry) if entry.lets_clients_move(&options)
+            ),
             operation_timeout: config.operation_timeout,
             seed: config.seed.fork("interpreter"),
         };

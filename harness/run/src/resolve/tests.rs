@@ -4,6 +4,7 @@ use labrys_catalog::embedded::{DIRECTORIES, names};
 use labrys_faults::plan::FaultKind;
 
 use super::*;
+use crate::doctor::missing_families;
 use crate::faults::planned;
 
 fn of(text: &str) -> Result<System, ConfigError> {

@@ -8,6 +8,7 @@ use labrys_sort::SharedSort as _;
 use thiserror::Error;
 
 use super::cluster::CHECK_TIMEOUT;
+use super::fresh_keys::ensure_empty;
 use super::{Cluster, Readiness};
 
 /// The bounds of the pause between two checks, which is a quarter of the wait so far. A check may
@@ -25,7 +26,9 @@ pub struct Unhealthy(pub(super) String);
 /// already running, so for it this only waits.
 pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()> {
     if cluster.is_attached {
-        return wait_until_ready(cluster, within).await;
+        wait_until_ready(cluster, within).await?;
+        wait_for_leaders(cluster, within).await?;
+        return ensure_empty(cluster, within).await;
     }
     cluster.publish_host_names()?;
     if cluster.system.description.is_local() {
@@ -59,6 +62,7 @@ pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()>
         run_jobs(cluster, cluster.members.len(), jobs, within).await?;
     }
     wait_until_ready(cluster, within).await?;
+    wait_for_leaders(cluster, within).await?;
     cluster.processes.set_up_at.get_or_init(SystemTime::now);
     Ok(())
 }
@@ -82,6 +86,20 @@ async fn run_jobs(
 /// Waits until the cluster is ready for clients.
 pub async fn wait_until_ready(cluster: &Cluster, within: Duration) -> Result<()> {
     wait(cluster, "ready", within, |timeout| cluster.readiness(timeout)).await
+}
+
+/// Waits until `leads` has found the leaders of a cluster that is ready.
+async fn wait_for_leaders(cluster: &Cluster, within: Duration) -> Result<()> {
+    let _step = cluster.begin_step("waiting until `leads` succeeds on a node".to_owned());
+    let Err(detail) = poll(within, |timeout| cluster.finds_leaders(timeout)).await? else {
+        return Ok(());
+    };
+    let message = format!(
+        "{} is ready, but {detail}. Correct `leads` in the description, remove it, or raise \
+         --recovery-timeout if an election takes longer",
+        cluster.system.name
+    );
+    Err(Unhealthy(message).into())
 }
 
 /// Waits until the cluster has recovered. After a timeout, the checkers decide from the
@@ -109,8 +127,7 @@ pub async fn wait_until_stable(cluster: &Cluster, within: Duration) -> Result<()
     Ok(())
 }
 
-/// Polls `check`, whose argument is the timeout of a command or an operation. That grows with the
-/// wait, because on a slow machine a check can fail for lack of time alone.
+/// Polls `check` until the nodes are `what` it checks, and fails if they are not in time.
 async fn wait<F, Fut>(
     cluster: &Cluster,
     what: &'static str,
@@ -123,23 +140,35 @@ where
 {
     let begin = Instant::now();
     let _step = cluster.begin_step(format!("waiting until the nodes are {what}"));
+    let Err(detail) = poll(within, check).await? else { return Ok(()) };
+    let system = &cluster.system.name;
+    let seconds = begin.elapsed().as_secs_f64();
+    let fix = if cluster.is_attached {
+        "Check the addresses in hosts.toml and whether the nodes are running"
+    } else {
+        "Read the logs in nodes/ of the run directory"
+    };
+    let message = format!(
+        "{system} was not {what} after {seconds:.1} s: {detail}. {fix}, or raise --recovery-timeout"
+    );
+    Err(Unhealthy(message).into())
+}
+
+/// Polls `check`, and returns its last result. Its argument is the timeout of a command or an
+/// operation. That grows with the wait, because on a slow machine a check can fail for lack of time
+/// alone.
+async fn poll<F, Fut>(within: Duration, check: F) -> Result<Readiness>
+where
+    F: Fn(Duration) -> Fut,
+    Fut: Future<Output = Result<Readiness>>,
+{
+    let begin = Instant::now();
     loop {
         let timeout =
             (begin.elapsed() * 2).min(within.saturating_sub(begin.elapsed())).max(CHECK_TIMEOUT);
-        let Err(detail) = check(timeout).await? else { return Ok(()) };
-        if begin.elapsed() >= within {
-            let system = &cluster.system.name;
-            let seconds = begin.elapsed().as_secs_f64();
-            let fix = if cluster.is_attached {
-                "Check the addresses in hosts.toml and whether the nodes are running"
-            } else {
-                "Read the logs in nodes/ of the run directory"
-            };
-            let message = format!(
-                "{system} was not {what} after {seconds:.1} s: {detail}. {fix}, or raise \
-                 --recovery-timeout"
-            );
-            return Err(Unhealthy(message).into());
+        let readiness = check(timeout).await?;
+        if readiness.is_ok() || begin.elapsed() >= within {
+            return Ok(readiness);
         }
         tokio::time::sleep((begin.elapsed() / 4).clamp(MIN_PAUSE, MAX_PAUSE)).await;
     }

@@ -17,7 +17,7 @@ use labrys_workloads::{CheckedBy, Op, Workload, WorkloadEntry, WorkloadOptions};
 use crate::interpreter::Stop;
 
 /// The key that built-in readiness probes use. It is so large that no workload ever uses it.
-const PROBE_KEY: i64 = 1 << 30;
+pub(crate) const PROBE_KEY: i64 = 1 << 30;
 
 /// Where the operations of a run come from.
 #[derive(Clone, Debug)]
@@ -82,6 +82,10 @@ impl Source {
             probe: self.probe(description.supports_register()),
             workload: if let Source::BuiltIn(entry) = self { entry.name } else { "" },
             has_own_workload: matches!(self, Source::Program(_)),
+            other_keys: match self {
+                Source::Program(program) => program.other_keys().to_vec(),
+                Source::BuiltIn(_) | Source::None => Vec::new(),
+            },
             ..settings
         }
     }

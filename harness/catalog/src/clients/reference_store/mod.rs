@@ -197,6 +197,10 @@ impl Protocol for ReferenceStore {
         true
     }
 
+    fn client_options(&self) -> &'static [&'static str] {
+        &CLIENT_OPTIONS
+    }
+
     fn node_arguments(&self, settings: &ClusterSettings) -> Vec<String> {
         let mut arguments = Vec::new();
         if matches!(settings.clock, Some(NodeClock::Libfaketime(_))) {

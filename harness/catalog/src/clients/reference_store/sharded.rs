@@ -19,6 +19,7 @@ use bytes::Bytes;
 use labrys_checker::observer::Observation;
 use labrys_config::{ConfigError, TestConfig};
 use labrys_history::Value;
+use labrys_seed::Seed;
 use labrys_store::client::GatewayClient;
 use labrys_store::percolator::{Error, KeyRange};
 use labrys_store::security::Security;
@@ -189,7 +190,7 @@ impl ShardedClient {
 /// is one bank and newer banks have higher keys, so the range that spans one bank's accounts
 /// includes no older bank.
 fn place(key: &Value, name: &Value) -> Bytes {
-    let number = key.as_int().unwrap_or(0).cast_unsigned();
+    let number = key.as_int().map_or_else(|| Seed(0).fork(&key.to_string()).0, i64::cast_unsigned);
     let name = name.to_string();
     let is_low = name.bytes().rfind(u8::is_ascii_alphanumeric).is_some_and(|last| last % 2 == 0);
     Bytes::from(if is_low {

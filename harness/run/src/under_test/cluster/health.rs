@@ -288,39 +288,6 @@ impl Cluster {
         })
     }
 
-    /// Checks that in each group the `leads` command, if any, succeeds on exactly one node. After a
-    /// partition, it may succeed on two for a while, until the deposed leader notices its
-    /// replacement.
-    async fn has_one_leader(&self, timeout: Duration) -> Result<Readiness> {
-        let names = self.node_names();
-        for group in self.group_ranges() {
-            let Member { description, group: name, .. } = &self.members[group.start];
-            let has_status = self.protocol_source(group.start).is_some();
-            if has_status {
-                continue;
-            }
-            let Some(leads) = &description.leads else { continue };
-            let mut leaders = Vec::new();
-            for node in group {
-                if self.health_check(node, leads).ask(timeout).await?.is_ok() {
-                    leaders.push(names[node].as_str());
-                }
-            }
-            let of_group = if name.is_empty() { String::new() } else { format!(" of {name}") };
-            match leaders.len() {
-                1 => {}
-                0 => return Ok(Err(format!("no node is the leader{of_group}"))),
-                _ => {
-                    return Ok(Err(format!(
-                        "{} are leaders{of_group} at the same time",
-                        leaders.join(" and ")
-                    )));
-                }
-            }
-        }
-        Ok(Ok(()))
-    }
-
     pub(super) fn with_watcher<T>(&self, ask: impl FnOnce(&Watcher) -> T) -> T {
         let mut watcher = lock(&self.watcher);
         ask(watcher.get_or_insert_with(|| {
@@ -348,7 +315,7 @@ impl Cluster {
         })
     }
 
-    fn protocol_source(&self, node: usize) -> Option<Box<dyn StatusSource>> {
+    pub(super) fn protocol_source(&self, node: usize) -> Option<Box<dyn StatusSource>> {
         let protocol = self
             .system
             .protocol

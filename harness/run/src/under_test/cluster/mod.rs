@@ -10,6 +10,7 @@ mod commands;
 mod executions;
 mod health;
 mod images;
+mod leaders;
 mod localhost;
 mod log_files;
 mod logs;
@@ -147,10 +148,7 @@ impl Cluster {
         let endpoints =
             Endpoints { addresses: served_at, options, consistency, variables: served_with, seed };
         let clients = clients_of(system, &endpoints, settings)?;
-        let clients = match &settings.running {
-            Some(running) => FreshKeys::over(clients, running.seed),
-            None => clients,
-        };
+        let clients = FreshKeys::over(clients, settings);
         let mut exits = description.exits.clone();
         if let Some(protocol) = &system.protocol {
             protocol.restrict_exits(&mut exits);

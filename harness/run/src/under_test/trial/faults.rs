@@ -150,11 +150,11 @@ impl Trial<'_> {
         {
             victims = vec![leader];
         }
-        let described = self
-            .cluster
-            .system
-            .description
-            .failover(&self.cluster.settings.options)
+        let description = &self.cluster.system.description;
+        let described = description
+            .defaults
+            .failover_time
+            .or(description.failover(&self.cluster.settings.options))
             .unwrap_or(FAILOVER_TIME);
         let limit = FAILOVER_TIMEOUT.max(described * 2 * TOLERATED_FACTOR);
         let mut longest = Duration::ZERO;

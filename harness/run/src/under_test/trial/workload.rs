@@ -85,6 +85,7 @@ impl Trial<'_> {
         let config = InterpreterConfig {
             client_threads: options.concurrency,
             nodes,
+            may_take_turns: false,
             operation_timeout: WARM_UP_TIMEOUT,
             seed: options.seed,
         };

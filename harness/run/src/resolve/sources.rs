@@ -1,0 +1,216 @@
+//! Merges the options of a run. Each comes from the first of these sources that sets it:
+//!
+//! 1. the flags, or what a gate decides for each of its runs: the name, the seed and the directory;
+//! 2. the campaign, which is a file, a table of a gate, or a bug's test;
+//! 3. the description: its `[defaults]`, and then its other keys, such as `failover-time`;
+//! 4. the seed, with `swarm`;
+//! 5. the fixed defaults.
+//!
+//! [`chosen`] merges the first two, which a request carries to the process of the run. There,
+//! [`with_defaults`] adds the others. An option that cannot be applied is an error.
+
+use labrys_catalog::system::System;
+use labrys_config::{
+    ClockControl, ConfigError, Sweep, TestConfig, TestOptions, TestbedKind, invalid, name_of,
+};
+use labrys_faults::plan::FaultKind;
+use labrys_faults::types::{DiskKind, Family};
+use labrys_seed::Seed;
+
+use super::{attached, can_sweep};
+use crate::doctor::missing_families;
+use crate::swarm;
+
+/// Merges the `flags` with the `campaign`, if there is one. A campaign describes one particular
+/// test, so nothing in it is randomized by default.
+///
+/// If the flags move a campaign from the testbed that it names to another, what only its own
+/// testbed has is left behind. That is how a simulated run is tried on real nodes, and vice versa.
+///
+/// # Errors
+/// An option needs the simulator, and the run is on real nodes.
+pub fn chosen(
+    flags: TestOptions,
+    campaign: Option<TestOptions>,
+) -> Result<TestOptions, ConfigError> {
+    let randomizes = campaign.is_none();
+    let mut campaign = campaign.unwrap_or_default();
+    if flags.testbed == Some(TestbedKind::Sim) {
+        // The simulator changes any clock without a library.
+        campaign.clock_by = None;
+        if campaign.testbed.is_some_and(|own| own != TestbedKind::Sim) {
+            campaign.hosts = None;
+            campaign.disk.take_if(|disk| *disk == DiskKind::Ext4);
+        }
+    } else if flags.testbed.is_some() && campaign.testbed == Some(TestbedKind::Sim) {
+        campaign = for_real_nodes(campaign);
+    }
+    let options = flags.or(campaign);
+    if !options.capabilities().has_virtual_time {
+        let is_slow =
+            |latency: Option<std::time::Duration>| latency.is_some_and(|it| !it.is_zero());
+        for (key, is_set) in [
+            ("date", options.date.as_ref().is_some_and(|date| !date.is_empty())),
+            ("link-latency", is_slow(options.link_latency)),
+            ("sync-latency", is_slow(options.sync_latency)),
+        ] {
+            if is_set {
+                let problem = "only the simulator can apply it. Remove it, or use `labrys sim`";
+                return Err(invalid(key, problem));
+            }
+        }
+    }
+    Ok(TestOptions { swarm: options.swarm.or(Some(randomizes)), ..options })
+}
+
+/// Returns `options` without those that only the simulator applies.
+pub(crate) fn for_real_nodes(options: TestOptions) -> TestOptions {
+    TestOptions { date: None, link_latency: None, sync_latency: None, ..options }
+}
+
+/// Completes the `chosen` options from the description and the seed. What they leave unset has a
+/// fixed default.
+pub(super) fn with_defaults(
+    chosen: TestOptions,
+    system: &System,
+    fresh_seed: Seed,
+) -> Result<TestOptions, ConfigError> {
+    let has_own_kinds = chosen.nemesis.is_some() || chosen.testbed == Some(TestbedKind::Attached);
+    let has_own_rate = chosen.rate.is_some();
+    let described = of_description(&chosen, system)?;
+    let mut options = chosen.or(described);
+    default_sweep(&mut options, system)?;
+    system.description.register_secrets(&options)?;
+    if options.swarm == Some(true) {
+        options = randomized(options, has_own_rate, system, fresh_seed);
+    }
+    if has_own_kinds && options.faults.as_ref().is_none_or(|faults| faults.0.is_empty()) {
+        options
+            .require_effect
+            .get_or_insert_with(|| named_kinds(options.nemesis.as_deref().unwrap_or_default()));
+    }
+    // These depend on the options so far.
+    let implied = implied_by(&options, system);
+    let mut options = options.or(implied);
+    if !options.capabilities().has_virtual_time {
+        // A description's defaults serve all testbeds, and a simulated run may be repeated here.
+        return Ok(for_real_nodes(options));
+    }
+    if options.date.as_ref().is_none_or(String::is_empty) {
+        let midnight = humantime::format_rfc3339(labrys_simulator::next_midnight());
+        options.date = Some(midnight.to_string());
+    }
+    Ok(options)
+}
+
+/// Returns the description's `[defaults]` for a run with the `chosen` options.
+fn of_description(chosen: &TestOptions, system: &System) -> Result<TestOptions, ConfigError> {
+    let defaults = system.description.defaults.clone();
+    // Commands act on these before they read the description.
+    for (key, is_set) in [
+        ("system", defaults.system.is_some()),
+        ("testbed", defaults.testbed.is_some()),
+        ("hosts", defaults.hosts.is_some()),
+        ("out", defaults.out.is_some()),
+        ("seed", defaults.seed.is_some()),
+        ("swarm", defaults.swarm.is_some()),
+        ("violation", defaults.violation.is_some()),
+    ] {
+        if is_set {
+            let problem = format!(
+                "`{}`: a description cannot set `defaults.{key}`. Move it to a campaign file",
+                system.name
+            );
+            return Err(invalid("--system", problem));
+        }
+    }
+    if chosen.testbed == Some(TestbedKind::Attached) {
+        return Ok(attached::defaults(chosen, system));
+    }
+    Ok(defaults)
+}
+
+fn randomized(
+    options: TestOptions,
+    has_own_rate: bool,
+    system: &System,
+    fresh_seed: Seed,
+) -> TestOptions {
+    let seed = options.seed.unwrap_or(fresh_seed);
+    let missing = missing_families(system, options.testbed.unwrap_or_default());
+    // Assume a fixed number of cores, so that a seed gives the same run on every machine.
+    let cores = if options.capabilities().replays {
+        2
+    } else {
+        std::thread::available_parallelism().map_or(1, usize::from)
+    };
+    let mut description = system.description.clone();
+    if has_own_rate {
+        // A slow run lowers the description's rate, but not the same rate from the user.
+        description.defaults.rate = None;
+    }
+    swarm::randomize(options, seed, &description, swarm::Machine { missing: &missing, cores })
+}
+
+/// Returns the defaults that follow from the description's other keys.
+fn implied_by(options: &TestOptions, system: &System) -> TestOptions {
+    let description = &system.description;
+    // If the system does not read a clock file, clock faults need libfaketime on this machine; on
+    // remote machines they change the real clock. `--nemesis all` alone does not enable
+    // libfaketime, because the library has no effect on many programs and breaks the timers of
+    // others.
+    let has_own_clock = description.clock_arguments.is_some();
+    let is_local = options.testbed.unwrap_or_default() == TestbedKind::Netns;
+    let mut kinds = options.nemesis.iter().flatten();
+    let has_clock_faults = kinds.any(|name| FaultKind::name_in(name).starts_with("clock"))
+        || options.faults.as_ref().is_some_and(|faults| faults.families().contains(&Family::Clock));
+    let workload = match (&options.workload, description.workloads.first()) {
+        (Some(workload), _) => workload.clone(),
+        (None, Some(first)) if !description.supports_register() => first.clone(),
+        (None, _) => TestConfig::defaults().workload,
+    };
+    TestOptions {
+        // Few systems fsync their directories, because common file systems do not require it.
+        disk: Some(DiskKind::Journaled),
+        clock_by: (has_clock_faults && !has_own_clock && is_local)
+            .then_some(ClockControl::Libfaketime),
+        failover_time: description.failover(options.option.as_deref().unwrap_or_default()),
+        model: description.models.get(&workload).cloned(),
+        workload: Some(workload),
+        ..TestOptions::default()
+    }
+}
+
+/// Returns the default of `--require-effect` for the user's `--nemesis`: every kind, except those
+/// that only `all` selects.
+fn named_kinds(nemesis: &[String]) -> Vec<String> {
+    let names = nemesis.iter().map(|entry| name_of(entry));
+    if names.clone().any(|name| name == "all") {
+        names.filter(|name| *name != "all").map(str::to_owned).collect()
+    } else {
+        vec!["all".to_owned()]
+    }
+}
+
+/// Gives `sweep` its default, and keeps random faults out of a sweep.
+fn default_sweep(options: &mut TestOptions, system: &System) -> Result<(), ConfigError> {
+    let is_possible = can_sweep(options, system);
+    let has_chosen_faults = options.nemesis.is_some()
+        || options.faults.is_some()
+        || options.nemesis_interval.is_some()
+        || options.require_effect.is_some();
+    if *options.sweep.get_or_insert(Sweep::All(is_possible && !has_chosen_faults)) == Sweep::OFF {
+        return Ok(());
+    }
+    if !is_possible {
+        return Err(invalid(
+            "sweep",
+            "it needs `labrys sim`, a system with roles, and a command that is not a template",
+        ));
+    }
+    options.nemesis.get_or_insert_with(|| vec!["none".to_owned()]);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;
