@@ -587,3 +587,42 @@ fn what_was_installed_reaches_the_machines_once_and_replaces_older_uploads() {
         refused.expect_words(&["n1: db-", "it cannot run there"]);
     }
 }
+
+/// Settings for a user's own sessions, each of which would break a script.
+const INTERACTIVE: &str = "IgnoreUnknown UseKeychain\nUseKeychain yes\nRemoteCommand tmux new -A\n\
+    RequestTTY force\nSessionType none\nStdinNull yes\nForkAfterAuthentication yes\n\
+    PermitLocalCommand yes\nLocalCommand touch greeted\nControlMaster auto\n\
+    ControlPath ./master-%h\nControlPersist 10m\nLocalForward 10.9.0.1:1 localhost:1\n\
+    ExitOnForwardFailure yes\nLogLevel QUIET\n";
+
+/// A login shell that is noisy, and understands nothing but words.
+const ODD_SHELL: &str = r#"#!/bin/sh
+printf 'machine is in use\nneed coffee\nready\n\377 no line break'
+echo 'rc: Permission denied' >&2
+case $2 in *[!a-z\ -]*) echo 'Illegal variable name.' >&2; exit 1 ;; esac
+$2
+"#;
+
+#[requires("root", "sshd")]
+#[test]
+fn any_login_shell_and_an_ordinary_configuration_of_ssh_work() {
+    let machines = Machines::with_script("ssh_machines.sh", 1, crate::ssh::SSHD);
+    machines.write("shell", ODD_SHELL);
+    machines.write("ssh_config", &format!("{INTERACTIVE}Port 2222\n"));
+    // Only ssh reaches the machine, on the port of the configuration, so clients need the tunnel.
+    machines.console(
+        1,
+        &format!(
+            "cd {}; chmod +x shell; sed \"/^root:/s|[^:]*\\$|$PWD/shell|\" /etc/passwd > passwd
+            mount --bind passwd /etc/passwd
+            iptables -t nat -A PREROUTING -p tcp --dport 2222 -j REDIRECT --to-ports 22
+            iptables -A INPUT -i eth0 -p tcp -m conntrack ! --ctorigdstport 2222 -j DROP",
+            machines.path("").display()
+        ),
+    );
+    machines.here("mount --bind ssh_config /etc/ssh/ssh_config");
+    machines.run(&format!("{TEST} --nemesis none --time-limit 1s --rate 50")).expect_code(0);
+    assert!(!machines.path("greeted").exists() && !machines.path("master-10.9.0.1").exists());
+    machines.write("known_hosts", "");
+    machines.run(TEST).expect_code(ENVIRONMENT).expect_words(&["ssh-keyscan -p 2222 10.9.0.1"]);
+}

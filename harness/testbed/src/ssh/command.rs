@@ -7,22 +7,44 @@
 use std::path::Path;
 
 use labrys_config::inventory::Login;
+use labrys_sanitize::shell;
 
 use super::programs::Program;
 
 pub(super) const SSH: &str = "ssh";
 
-/// Returns the `ssh` arguments that run `script` on the machine.
-pub(super) fn arguments(login: &Login, script: &str) -> Vec<String> {
-    // Ignore the user's forwardings: a port in use would abort the connection.
-    let rest = ["-o", "ClearAllForwardings=yes", &login.target, "--", script];
-    [options(login), rest.map(str::to_owned).into()].concat()
+/// The script prints this line first, on both outputs. What comes before it is not ours: a banner,
+/// or whatever the login shell's start-up files print.
+pub(super) const START: &str = "labrys-script-starts";
+
+/// Returns the `ssh` arguments that run a [`script`] from standard input. sshd passes the command to
+/// the user's login shell, which may be fish or tcsh, so it has no syntax at all.
+pub(super) fn arguments(login: &Login) -> Vec<String> {
+    let own = [
+        // Ignore the user's forwardings: a port in use would abort the connection.
+        "ClearAllForwardings=yes",
+        "SessionType=default",
+        // `explain` needs the reason for a failure.
+        "LogLevel=INFO",
+    ];
+    let own = own.into_iter().flat_map(|option| ["-o", option]);
+    let rest = own.chain([&login.target, "--", "sh", "-s"]).map(str::to_owned);
+    options(login).into_iter().chain(rest).collect()
 }
 
-/// Returns the options of every connection to a machine.
+/// Returns the options of every connection to a machine. They override what a user's configuration
+/// has for interactive sessions, and leave it to say how the machine is reached.
 pub(super) fn options(login: &Login) -> Vec<String> {
     let mut arguments = vec!["-T".to_owned()];
     let mut option = |text: &str| arguments.extend(["-o", text].map(str::to_owned));
+    // An older ssh lacks some of these options. A list of them would replace the user's own list.
+    option("IgnoreUnknown=*");
+    option("RemoteCommand=none");
+    option("PermitLocalCommand=no");
+    option("StdinNull=no");
+    option("ForkAfterAuthentication=no");
+    option("ForwardX11=no");
+    option("Tunnel=no");
     // Never prompt, and never trust an unknown host key.
     option("BatchMode=yes");
     option("StrictHostKeyChecking=yes");
@@ -35,7 +57,7 @@ pub(super) fn options(login: &Login) -> Vec<String> {
     option("ServerAliveInterval=2");
     option("ServerAliveCountMax=2");
     if let Some(known_hosts) = &login.known_hosts {
-        option(&format!("UserKnownHostsFile={}", known_hosts.display()));
+        option(&format!("UserKnownHostsFile=\"{}\"", known_hosts.display()));
         option("GlobalKnownHostsFile=/dev/null");
     }
     if let Some(key) = &login.key {
@@ -54,7 +76,9 @@ pub(super) fn options(login: &Login) -> Vec<String> {
 /// Returns the remote shell script. It prints the platform, receives those of `programs` that the
 /// machine lacks, and executes the first of `programs` with `arguments`.
 ///
-/// The script first prints a line such as `machine Linux x86_64`, followed by the addresses and
+/// It is one compound command, so the shell has read all of it before anything else is sent.
+///
+/// After [`START`], the script prints a line such as `machine Linux x86_64`, followed by the addresses and
 /// ports of the connection. For each program of that architecture, it then prints either
 /// `have NAME` or `need NAME`. After `need NAME` we send the file, and the script prints
 /// `stored NAME`, or prints `corrupt NAME` and exits. Its last line is `ready`. Each file is
@@ -73,7 +97,8 @@ pub(super) fn script(
     // Files in this directory may be run as root, so it must be owned by this user and writable by
     // no one else.
     let mut script = format!(
-        "umask 022; mkdir -p '{programs_directory}' || exit 1; for d in '{directory_text}' \
+        "{{ echo; echo {START}; echo {START} >&2; \
+         umask 022; mkdir -p '{programs_directory}' || exit 1; for d in '{directory_text}' \
          '{programs_directory}'; do if [ -L \"$d\" ] || [ ! -O \"$d\" ]; then echo \"foreign \
          directory: $d is a symlink or belongs to another user\" >&2; exit 1; fi; chmod go-w \
          \"$d\"; done; echo \"machine $(uname -s) $(uname -m) $SSH_CONNECTION\"; sum() {{ \
@@ -91,7 +116,7 @@ pub(super) fn script(
             installation(directory, programs, is_verified)
         ));
     }
-    script
+    script + "exit 1; }\n"
 }
 
 /// Returns the part of the script that receives programs. It also removes the partial files of
@@ -123,28 +148,27 @@ fn installation(directory: &Path, programs: &[Program], is_verified: bool) -> St
 /// a message that includes the fix, and whether retrying is pointless.
 pub(super) fn explain(login: &Login, stderr: &str) -> (String, bool) {
     let Login { name, target, .. } = login;
+    let stderr = stderr.rsplit_once(START).map_or(stderr, |(_, ours)| ours);
     let has = |text: &str| stderr.contains(text);
     let port = login.port.unwrap_or(22);
-    let known_hosts = login
-        .known_hosts
-        .as_deref()
-        .unwrap_or(Path::new("~/.ssh/known_hosts"))
-        .display()
-        .to_string();
+    let known_hosts =
+        login.known_hosts.as_ref().map_or("~/.ssh/known_hosts".to_owned(), shell::path);
     let last =
         stderr.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("no reason given");
     let mut is_final = true;
     let why = if has("REMOTE HOST IDENTIFICATION HAS CHANGED") {
+        let entry =
+            shell::word(&if port == 22 { target.clone() } else { format!("[{target}]:{port}") });
         format!(
             "the host key of {target} does not match {known_hosts}: either the machine was \
              reinstalled, or the connection is being intercepted. If it was reinstalled, remove \
-             the old key with `ssh-keygen -R '[{target}]:{port}' -f {known_hosts}` (port 22: `-R \
-             {target}`) and add the new one"
+             the old key with `ssh-keygen -R {entry} -f {known_hosts}` and add the new one"
         )
     } else if has("Host key verification failed") {
         format!(
-            "the host key of {target} is not known. Add it with `ssh-keyscan -p {port} {target} \
-             >> {known_hosts}`, and compare its fingerprint with the machine's"
+            "the host key of {target} is not known. Add it with `ssh-keyscan -p {port} {} \
+             >> {known_hosts}`, and compare its fingerprint with the machine's",
+            shell::word(target)
         )
     } else if has("Permission denied (") {
         let user = login.user.as_ref().map(|user| format!(" for user {user}")).unwrap_or_default();
@@ -210,15 +234,15 @@ mod tests {
 
     #[test]
     fn ssh_trusts_only_known_hosts_and_never_prompts() {
-        let all = arguments(&login(), "true").join(" ");
+        let all = arguments(&login()).join(" ");
         for part in [
             "-o BatchMode=yes",
             "-o StrictHostKeyChecking=yes",
-            "-o UserKnownHostsFile=/keys/known",
+            "-o UserKnownHostsFile=\"/keys/known\"",
             "-o ControlPath=none",
             "-i /keys/id",
             "-p 2222 -l u",
-            "10.0.0.3 -- true",
+            "10.0.0.3 -- sh -s",
         ] {
             assert!(all.contains(part), "{part} in {all}");
         }
@@ -268,6 +292,7 @@ mod tests {
             ),
             ("Timeout, server 10.0.0.3 not responding.", "failed: Timeout, server", false),
             ("", "no reason given", false),
+            (&format!(".bashrc: Permission denied\n{START}\nKilled"), "failed: Killed", false),
         ] {
             let (message, final_) = explain(&login(), stderr);
             assert!(
@@ -294,15 +319,21 @@ mod tests {
             let text =
                 script(&directory, programs, false, false, &["agent".to_owned(), "x".to_owned()]);
             let mut shell = Command::new("sh")
-                .args(["-c", &text])
+                .arg("-s")
                 .stdin(Stdio::piped())
                 .stdout(Stdio::piped())
                 .spawn()
                 .expect("sh");
-            shell.stdin.take().expect("a pipe").write_all(content).expect("written");
+            let mut input = shell.stdin.take().expect("a pipe");
+            input.write_all(text.as_bytes()).expect("written");
             let output = BufReader::new(shell.stdout.take().expect("a pipe"));
-            let lines: Vec<String> =
-                output.lines().skip(1).map(|line| line.expect("text")).collect();
+            let mut lines = Vec::new();
+            for line in output.lines().skip(3).map(|line| line.expect("text")) {
+                if line.starts_with("need ") {
+                    input.write_all(content).expect("written");
+                }
+                lines.push(line);
+            }
             (lines, shell.wait().expect("waited").success())
         };
         let programs = [program.clone()];

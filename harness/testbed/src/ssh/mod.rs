@@ -9,6 +9,7 @@
 //! `docs/ssh.md`.
 
 mod command;
+mod configuration;
 mod installed;
 mod leftovers;
 pub(crate) mod preflight;

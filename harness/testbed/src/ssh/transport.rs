@@ -1,7 +1,7 @@
 //! [`SshTransport`]: opens a channel to an agent over `ssh`, after uploading any missing programs.
 
 use std::fs::File;
-use std::io::{BufReader, Read, Write};
+use std::io::{BufRead as _, BufReader, Read, Write};
 use std::net::IpAddr;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use labrys_config::inventory::{Inventory, Login, Machine};
 
-use super::command::{SSH, arguments, explain, script};
+use super::command::{SSH, START, arguments, explain, script};
+use super::configuration::Configuration;
 use super::programs::Program;
-use crate::agent::protocol::read_line;
 use crate::agent::{Channel, ConnectError, Transport, Watchdog};
 use crate::process::lock;
 
@@ -23,9 +23,7 @@ use crate::process::lock;
 const STDERR_TAIL_BYTES: usize = 16 * 1024;
 
 /// Maximum output of the remote shell before it executes the program, including any login banner.
-const GREETING_BYTES: usize = 1 << 20;
-/// Maximum length of one line of that output.
-const GREETING_LINE_BYTES: u64 = 64 << 10;
+const GREETING_BYTES: u64 = 1 << 20;
 
 /// Time to wait for ssh's standard error after it exits. A child of ssh may keep the pipe open.
 const STDERR_TIMEOUT: Duration = Duration::from_secs(5);
@@ -98,12 +96,12 @@ impl SshTransport {
         ConnectError { reason: format!("{}: {problem}", self.login.name), is_final: true }
     }
 
-    fn start(&self, script: &str) -> Result<Connection, ConnectError> {
+    fn start(&self) -> Result<Connection, ConnectError> {
         let mut command = Command::new(if self.login.is_local { "sh" } else { SSH });
         if self.login.is_local {
-            command.args(["-c", script]).env_remove("SSH_CONNECTION");
+            command.arg("-s").env_remove("SSH_CONNECTION");
         } else {
-            command.args(arguments(&self.login, script));
+            command.args(arguments(&self.login));
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         // Use a separate process group: Ctrl-C is meant for the harness, which needs the connection
@@ -136,29 +134,31 @@ impl SshTransport {
         connection: &mut Connection,
         watchdog: &Watchdog,
     ) -> Result<(), ConnectError> {
-        let mut greeting_bytes = 0;
+        let mut remaining_bytes = GREETING_BYTES;
+        let mut has_started = false;
         loop {
-            let line = match read_line(&mut connection.output, GREETING_LINE_BYTES) {
-                Ok(Some(line)) => line,
-                Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
-                    return Err(self
-                        .fatal_error(&format!("malformed output from the remote shell: {error}")));
-                }
-                Ok(None) | Err(_) => {
-                    // Read the error output before the caller kills `ssh`, which may not have
-                    // written all of it yet.
-                    let stderr = connection.stderr.recv_timeout(STDERR_TIMEOUT).unwrap_or_default();
-                    let (reason, is_final) = explain(&self.login, &stderr);
-                    return Err(ConnectError { reason, is_final });
-                }
-            };
-            watchdog.record_activity();
-            greeting_bytes += line.len();
-            if greeting_bytes > GREETING_BYTES {
+            let mut line = Vec::new();
+            let read = (&mut connection.output).take(remaining_bytes).read_until(b'\n', &mut line);
+            remaining_bytes -= line.len() as u64;
+            if remaining_bytes == 0 {
                 return Err(self.fatal_error(&format!(
                     "the remote shell printed more than {GREETING_BYTES} bytes of unexpected \
                      output. Check what `ssh` prints there (~/.bashrc and the like)"
                 )));
+            }
+            if read.is_err() || !line.ends_with(b"\n") {
+                // Read the error output before the caller kills `ssh`, which may not have written
+                // all of it yet.
+                let stderr = connection.stderr.recv_timeout(STDERR_TIMEOUT).unwrap_or_default();
+                let login = Configuration::of(&self.login).applied_to(&self.login);
+                let (reason, is_final) = explain(&login, &stderr);
+                return Err(ConnectError { reason, is_final });
+            }
+            watchdog.record_activity();
+            let line = String::from_utf8_lossy(&line);
+            if !has_started {
+                has_started = line.trim_end() == START;
+                continue;
             }
             let words: Vec<&str> = line.split_ascii_whitespace().collect();
             match words[..] {
@@ -183,7 +183,7 @@ impl SshTransport {
                     );
                 }
                 ["ready"] if self.greeting().is_some() => return Ok(()),
-                // `have`, `stored`, or a login banner.
+                // `have` or `stored`.
                 _ => {}
             }
         }
@@ -253,9 +253,11 @@ impl Transport for Arc<SshTransport> {
         let is_verified = self.is_verified.load(Ordering::Relaxed);
         let script =
             script(&self.directory, &self.programs, is_verified, self.login.sudo, &self.arguments);
-        let mut connection = self.start(&script)?;
+        let mut connection = self.start()?;
         let child = Arc::clone(&connection.child);
         watchdog.on_close(move || end(&child));
+        // If this fails, ssh has exited, and its output says why.
+        let _ = connection.input.write_all(script.as_bytes());
         self.upload_programs(&mut connection, watchdog).inspect_err(|_| end(&connection.child))?;
         self.is_verified.store(true, Ordering::Relaxed);
         let Connection { child, input, output, stderr } = connection;
@@ -265,7 +267,11 @@ impl Transport for Arc<SshTransport> {
             reader: Box::new(output),
             close_reason: Box::new(move || {
                 end(&child);
-                explain(&login, &stderr.recv_timeout(STDERR_TIMEOUT).unwrap_or_default()).0
+                explain(
+                    &Configuration::of(&login).applied_to(&login),
+                    &stderr.recv_timeout(STDERR_TIMEOUT).unwrap_or_default(),
+                )
+                .0
             }),
         })
     }

@@ -28,6 +28,7 @@ use rustix::net::{Shutdown, SocketType};
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
 use self::proxy::Route;
+use super::configuration::Configuration;
 use crate::agent::MachineOutage;
 use crate::process::in_parallel;
 use crate::process::lock;
@@ -78,15 +79,18 @@ fn is_out_of_reach(inventory: &Inventory, machine: &Machine, port: u16) -> bool 
 pub fn route_through_ssh(inventory: &Inventory, ports: &[Option<u16>]) -> Result<bool> {
     let relay = Relay::default();
     let logins = inventory.machines.iter().map(|machine| inventory.login(machine));
-    let mut routes: Vec<_> = logins.clone().map(|login| proxy::jump_routes(&login)).collect();
+    let mut routes = Vec::new();
+    let mut ssh_ports = Vec::new();
+    for login in logins.clone() {
+        let configuration = Configuration::of(&login);
+        let jumps = proxy::jump_routes(&login, &configuration);
+        ssh_ports.push(if jumps.is_empty() { configuration.port() } else { None });
+        routes.push(jumps);
+    }
     let direct = inventory.machines.iter().zip(ports).zip(&routes).filter(|(_, it)| it.is_empty());
     let out_of_reach = in_parallel(direct, |((machine, port), _)| {
         port.is_some_and(|port| is_out_of_reach(inventory, machine, port))
     });
-    let ssh_ports = routes.iter().zip(logins.clone());
-    let ssh_ports: Vec<_> = ssh_ports
-        .map(|(jumps, login)| jumps.is_empty().then(|| login.port.unwrap_or(22)))
-        .collect();
     if out_of_reach.contains(&true) {
         for (routes, login) in routes.iter_mut().zip(logins) {
             if routes.is_empty() && !login.is_local {

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,7 @@ use rustix::io::Errno;
 use crate::agent::CONNECT_TIMEOUT;
 use crate::process::{end_with_this_thread, eventually, lock};
 use crate::ssh::command::{SSH, options};
+use crate::ssh::configuration::Configuration;
 
 /// Time for a connection from the far end of ssh. It allows for one lost SYN.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,29 +44,9 @@ pub(super) struct Route {
 /// The jump host comes first, because NAT may apply only to connections from outside. The machine
 /// itself comes next, because the jump host may be allowed nothing but ssh. A direct connection is
 /// never tried: a private address may be somebody else's here.
-pub(super) fn jump_routes(login: &Login) -> Vec<Route> {
-    if login.is_local {
-        return Vec::new();
-    }
-    // An attached cluster needs no ssh.
-    let Ok(output) = Command::new(SSH)
-        .arg("-G")
-        .args(options(login))
-        .arg(&login.target)
-        .stdin(Stdio::null())
-        .output()
-    else {
-        return Vec::new();
-    };
-    let configuration = String::from_utf8_lossy(&output.stdout);
-    let value = |key| {
-        configuration
-            .lines()
-            .find_map(|line| line.strip_prefix(key))
-            .filter(|value| *value != "none")
-    };
+pub(super) fn jump_routes(login: &Login, configuration: &Configuration) -> Vec<Route> {
     let itself = Route::new(login, &[&login.target]);
-    match value("proxyjump ") {
+    match configuration.get("proxyjump") {
         Some(hops) => match hops.rsplit_once(',') {
             Some((earlier, last)) => {
                 vec![
@@ -75,7 +56,7 @@ pub(super) fn jump_routes(login: &Login) -> Vec<Route> {
             }
             None => vec![Route::new(&Login::default(), &[&format!("ssh://{hops}")]), itself],
         },
-        None if value("proxycommand ").is_some() => vec![itself],
+        None if configuration.get("proxycommand").is_some() => vec![itself],
         None => Vec::new(),
     }
 }
