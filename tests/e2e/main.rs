@@ -11,6 +11,7 @@ mod both_testbeds;
 mod broken;
 mod campaigns;
 mod chaos;
+mod configuration_limits;
 mod containers;
 mod crashes;
 mod defaults;

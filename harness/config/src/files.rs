@@ -9,9 +9,9 @@ use serde::de::DeserializeOwned;
 
 use crate::ConfigError;
 
-/// Reads a file that the user has written.
+/// Reads a TOML file that the user has written, within the limits of [`labrys_faults::input`].
 pub fn read_input(path: &Path) -> Result<String, ConfigError> {
-    fs::read_to_string(path)
+    labrys_faults::input::read_toml(path)
         .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })
 }
 

@@ -6,6 +6,7 @@
 
 #[cfg(test)]
 mod fake;
+pub mod input;
 pub mod lines;
 pub mod plan;
 pub mod types;

@@ -37,6 +37,9 @@ pub use unavailable::{Obstacle, Unavailable};
 /// The default working directory on remote machines. It is on disk and survives a reboot.
 const DEFAULT_DIRECTORY: &str = "/var/tmp/labrys";
 
+/// Ten times the nodes of the largest run. Checking an inventory takes quadratic time.
+const MAX_MACHINES: usize = 1_000;
+
 /// The machines of a testbed, and how to reach them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default, remote = "Self")]
@@ -155,7 +158,7 @@ impl Inventory {
     /// expanded.
     pub fn read(path: &Path) -> Result<Inventory, String> {
         let named = |error: &dyn fmt::Display| format!("{}: {error}", path.display());
-        let text = std::fs::read_to_string(path).map_err(|error| named(&error))?;
+        let text = labrys_faults::input::read_toml(path).map_err(|error| named(&error))?;
         let mut inventory: Inventory = toml::from_str(&text).map_err(|error| named(&error))?;
         inventory.check().map_err(|problem| named(&problem))?;
         let path = std::path::absolute(path).map_err(|error| named(&error))?;
@@ -206,6 +209,13 @@ impl Inventory {
                 "directory: `{text}` is not allowed. Use an absolute path such as \
                  /var/tmp/labrys, with at least two components and only letters, digits and . _ - \
                  +"
+            ));
+        }
+        if self.machines.len() > MAX_MACHINES {
+            return Err(format!(
+                "it lists {} machines, more than the limit of {MAX_MACHINES}. Keep those that the \
+                 run uses",
+                self.machines.len()
             ));
         }
         let mut names = BTreeSet::new();

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use labrys_faults::input::MAX_TOML_BYTES;
 use labrys_faults::plan::{FaultKind, FaultList, MINIMUM_INTERVAL_MS};
 use labrys_faults::types::{
     ClockChange, DiskFault, Family, Fault, ResourceFault, RestartData,
@@ -14,7 +15,7 @@ use labrys_faults::types::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{ConfigError, TestConfig, TestbedKind, check, invalid, name_of};
+use super::{ConfigError, TestConfig, TestOptions, TestbedKind, check, invalid, name_of};
 
 const MACHINE_CLOCK_FAULTS: &str =
     "clock, clock-jump or clock-jump-hours; or, with --faults, a `drift-percent` from -10 to 10";
@@ -57,6 +58,16 @@ pub(super) fn read_faults(path: &str) -> Result<FaultList, String> {
     if faults.0.is_empty() {
         return Err(format!(
             "{path}: the list of faults is empty. To run without faults, use --nemesis none"
+        ));
+    }
+    // The run records them in its `test.toml`, which must stay readable.
+    let recorded = TestOptions { faults: Some(faults.clone()), ..TestOptions::default() };
+    let recorded = toml::to_string(&recorded).map_err(|error| format!("{path}: {error}"))?;
+    if recorded.len() as u64 > MAX_TOML_BYTES / 2 {
+        return Err(format!(
+            "{path}: its {} faults take more than the limit of {} MiB as TOML. Keep fewer",
+            faults.0.len(),
+            MAX_TOML_BYTES >> 21
         ));
     }
     Ok(faults)

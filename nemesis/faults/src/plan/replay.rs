@@ -97,7 +97,7 @@ impl FaultList {
         if path.extension().is_some_and(|extension| extension == "jsonl") {
             return Ok(FaultList::from_record(read_schedule(path)?));
         }
-        let text = std::fs::read_to_string(path).map_err(|error| FileError::new(path, error))?;
+        let text = crate::input::read_toml(path).map_err(|error| FileError::new(path, error))?;
         let file: File = toml::from_str(&text).map_err(|error| {
             let error = error.to_string();
             let expected = "expected a run's schedule.jsonl, or TOML with `faults = [{ at-ms = …, \

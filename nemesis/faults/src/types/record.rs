@@ -13,7 +13,11 @@ use serde::{Deserialize, Serialize};
 use super::evidence::Evidence;
 use super::fault::{Fault, Nodes};
 use super::schedule::Scheduled;
+use crate::input::read_at_most;
 use crate::lines::{self, FileError};
+
+/// The largest schedule. A fault takes about 1 KiB with its evidence, so this is a day of them.
+const MAX_SCHEDULE_BYTES: u64 = 128 << 20;
 
 /// A fault as it was injected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +73,8 @@ impl ScheduleWriter {
 /// # Errors
 /// The file is unreadable, or a complete line is malformed.
 pub fn read_schedule(path: &Path) -> Result<Vec<InjectedFault>, FileError> {
-    let content = std::fs::read(path).map_err(|error| FileError::new(path, error))?;
+    let content =
+        read_at_most(path, MAX_SCHEDULE_BYTES).map_err(|error| FileError::new(path, error))?;
     lines::parse_whole(path, &content)
 }
 
