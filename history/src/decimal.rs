@@ -78,6 +78,18 @@ impl Value {
             Some(Value::Decimal(exact.to_string().into()))
         }
     }
+
+    /// Like [`Value::decimal`], for Java's `BigDecimal`, which is never a float: `100.00` gives an
+    /// integer, as the models of counters and banks need one.
+    pub(crate) fn big_decimal(text: &str) -> Option<Value> {
+        if let Some(integer) = Value::integer(text) {
+            return Some(integer);
+        }
+        // This comes first because it bounds the exponent, and so the number of digits.
+        let number = Value::decimal(text)?;
+        let exact = Decimal::parse(text)?;
+        if exact.is_integer() { Value::integer(&exact.to_string()) } else { Some(number) }
+    }
 }
 
 impl Ord for Decimal {

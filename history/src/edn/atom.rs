@@ -17,25 +17,16 @@ pub(super) fn is_word(byte: u8) -> bool {
     TABLE[usize::from(byte)]
 }
 
+/// What Clojure prints for the elements beyond `*print-length*`.
+pub(super) const ELISION: &str = "...";
+
+/// Characters that Clojure prints within a name, as in `:rabbit@n1`, but does not read there.
+const UNREADABLE: [char; 4] = ['^', '`', '~', '@'];
+
 const fn is_delimiter(byte: u8) -> bool {
     matches!(
         byte,
-        0..=b' '
-            | b','
-            | b'"'
-            | b';'
-            | b'('
-            | b')'
-            | b'['
-            | b']'
-            | b'{'
-            | b'}'
-            | b'\\'
-            | b'^'
-            | b'`'
-            | b'~'
-            | b'@'
-            | 0x7f
+        0..=b' ' | b',' | b'"' | b';' | b'(' | b')' | b'[' | b']' | b'{' | b'}' | b'\\' | 0x7f
     )
 }
 
@@ -70,6 +61,7 @@ pub(super) fn atom(word: &str) -> Result<Value, &'static str> {
     match word.as_bytes() {
         [b'0'..=b'9', ..] | [b'+' | b'-', b'0'..=b'9', ..] => number(word),
         [] | [b':' | b'#' | b'\'', ..] => Err("expected a value"),
+        _ if word.starts_with(UNREADABLE) => Err("expected a value"),
         _ => Ok(Value::Symbol(word.into())),
     }
 }
@@ -84,31 +76,62 @@ fn number(word: &str) -> Result<Value, &'static str> {
         return Value::integer(&word[..word.len() - (magnitude.len() - digits.len())])
             .ok_or("expected an integer");
     }
-    if is_clojure_number(magnitude) {
-        return Ok(Value::Symbol(word.into()));
-    }
-    Value::decimal(word).ok_or("expected a number")
+    let sign = &word[..word.len() - magnitude.len()];
+    let number = if let Some((numerator, denominator)) = magnitude.split_once('/') {
+        ratio(sign, numerator, denominator)
+    } else if let Some((radix, digits)) = radix_and_digits(magnitude) {
+        i128::from_str_radix(&format!("{sign}{digits}"), radix)
+            .ok()
+            .and_then(|number| Value::integer(&number.to_string()))
+    } else if let Some(decimal) = word.strip_suffix('M') {
+        Value::big_decimal(decimal)
+    } else {
+        Value::decimal(word)
+    };
+    number.ok_or("expected a number")
 }
 
-/// Recognizes Clojure's ratios (`1/2`), decimals (`1.5M`) and radix integers (`0x1f`, `36rZ`),
-/// which [`Value`] cannot represent. `magnitude` must start with a digit.
-fn is_clojure_number(magnitude: &str) -> bool {
-    let all_digits =
+/// Splits an integer such as `0x1f` or `36rZ`.
+fn radix_and_digits(magnitude: &str) -> Option<(u32, &str)> {
+    let (radix, digits) = match magnitude.split_once(['x', 'X', 'r'])? {
+        ("0", digits) if !magnitude.starts_with("0r") => (16, digits),
+        (radix, digits) if magnitude[radix.len()..].starts_with('r') => {
+            (radix.parse().ok().filter(|radix| (2..=36).contains(radix))?, digits)
+        }
+        _ => return None,
+    };
+    digits.bytes().all(|byte| byte.is_ascii_alphanumeric()).then_some((radix, digits))
+}
+
+/// Returns the number that a ratio equals. One that has no finite decimal expansion becomes a
+/// symbol, which is enough to compare it: Clojure prints ratios in their lowest terms.
+fn ratio(sign: &str, numerator: &str, denominator: &str) -> Option<Value> {
+    let is_natural =
         |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let all_alphanumeric =
-        |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    if let Some((numerator, denominator)) = magnitude.split_once('/') {
-        return all_digits(numerator) && all_digits(denominator);
+    if !is_natural(numerator) || !is_natural(denominator) {
+        return None;
     }
-    if let Some(decimal) = magnitude.strip_suffix('M') {
-        return decimal
-            .bytes()
-            .all(|byte| byte.is_ascii_digit() || matches!(byte, b'.' | b'e' | b'E' | b'+' | b'-'));
+    match expansion(numerator, denominator) {
+        Some(decimal) => Value::big_decimal(&format!("{sign}{decimal}")),
+        None => Some(Value::Symbol(format!("{sign}{numerator}/{denominator}").into())),
     }
-    match magnitude.split_once(['x', 'X', 'r']) {
-        Some((radix, digits)) => all_digits(radix) && all_alphanumeric(digits),
-        None => false,
+}
+
+/// Divides two natural numbers of 64 bits. Returns `None` if the digits do not end.
+fn expansion(numerator: &str, denominator: &str) -> Option<String> {
+    let numerator = u128::from(numerator.parse::<u64>().ok()?);
+    let denominator = u128::from(denominator.parse::<u64>().ok()?);
+    let mut decimal = format!("{}.", numerator.checked_div(denominator)?);
+    let mut remainder = numerator % denominator;
+    // An expansion that ends has at most as many digits as the denominator has bits.
+    for _ in 0..u64::BITS {
+        decimal += &(10 * remainder / denominator).to_string();
+        remainder = 10 * remainder % denominator;
+        if remainder == 0 {
+            return Some(decimal);
+        }
     }
+    None
 }
 
 /// Returns whether `name` round-trips as a keyword.
@@ -118,7 +141,7 @@ pub(super) fn is_keyword(name: &str) -> bool {
 
 /// Returns whether `name` round-trips as a symbol.
 pub(super) fn is_symbol(name: &str) -> bool {
-    is_plain(name) && matches!(atom(name), Ok(Value::Symbol(_)))
+    name != ELISION && is_plain(name) && matches!(atom(name), Ok(Value::Symbol(_)))
 }
 
 /// Returns whether `name` round-trips as a tag. Names that start with `labrys/` do not, because
@@ -130,7 +153,9 @@ pub(super) fn is_tag(name: &str) -> bool {
 }
 
 fn is_plain(name: &str) -> bool {
-    name.bytes().all(is_word) && !name.contains(|c: char| c.is_whitespace() || c.is_control())
+    name.bytes().all(is_word)
+        && !name.contains(UNREADABLE)
+        && !name.contains(|c: char| c.is_whitespace() || c.is_control())
 }
 
 #[cfg(test)]

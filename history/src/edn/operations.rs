@@ -47,6 +47,8 @@ struct Operations<'a> {
     parser: Parser<'a>,
     names: Names,
     frame: Frame,
+    /// The error to report if the current operation turns out to be a client's `ok`.
+    omission: Option<Diagnostic>,
 }
 
 /// The collection around the operations.
@@ -64,7 +66,12 @@ enum Frame {
 
 impl<'a> Operations<'a> {
     fn new(text: &'a str, offset: usize, frame: Frame) -> Operations<'a> {
-        Operations { parser: Parser::new(text, offset), names: Names::default(), frame }
+        Operations {
+            parser: Parser::new(text, offset),
+            names: Names::default(),
+            frame,
+            omission: None,
+        }
     }
 
     /// Advances to the next operation and returns its offset, if there is one.
@@ -115,7 +122,10 @@ impl<'a> Operations<'a> {
         }
         self.parser.take();
         event.may_be_too_deep = self.parser.take_reached_depth_limit();
-        Ok(event)
+        match self.omission.take() {
+            Some(omission) if is_observation(event.process.as_ref(), event.kind) => Err(omission),
+            _ => Ok(event),
+        }
     }
 
     fn field(&mut self, event: &mut ForeignEvent, seen: &mut u16) -> Result<(), Diagnostic> {
@@ -141,8 +151,9 @@ impl<'a> Operations<'a> {
             "index" => event.index = self.index()?,
             "time" => event.time = self.time()?,
             "value" => {
-                (event.value, event.recorded) =
-                    (self.parser.value(VALUE_DEPTH)?, Recorded::value(true))
+                event.value = self.parser.value(VALUE_DEPTH)?;
+                event.recorded = Recorded::value(true);
+                self.omission = self.parser.omission_since(start);
             }
             "error" => event.error = Some(self.parser.value(MAX_DEPTH)?),
             "key" => event.key = Some(self.parser.value(MAX_DEPTH)?),
@@ -233,6 +244,11 @@ impl<'a> Operations<'a> {
         self.parser.take();
         Ok(())
     }
+}
+
+/// Returns whether an event is a client's `ok`, whose value a model compares with others.
+pub(crate) fn is_observation(process: Option<&Process>, kind: Option<EventKind>) -> bool {
+    kind == Some(EventKind::Ok) && process.is_none_or(Process::is_client)
 }
 
 /// The standard fields of an operation.

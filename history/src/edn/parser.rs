@@ -3,7 +3,7 @@
 use memchr::{memchr, memchr2};
 use rustc_hash::FxHashMap;
 
-use super::{NAMED_CHARS, atom, tag};
+use super::{NAMED_CHARS, atom, objects, tag};
 use crate::diagnostic::{Diagnostic, unexpected, visible};
 use crate::json::too_deep;
 use crate::{Items, MAX_DEPTH, Text, Value};
@@ -24,6 +24,8 @@ pub(crate) struct Parser<'a> {
     offset: usize,
     /// Whether a value has reached its depth limit.
     reached_depth_limit: bool,
+    /// The offset of the last form that stands for something which the printer has left out.
+    omission: Option<usize>,
     /// A stack of the elements of all open sequences.
     elements: Vec<Value>,
     /// Recent micro-operations such as `[:append 3 7]`, by their text. About half of all
@@ -46,6 +48,15 @@ impl<'a> Parser<'a> {
         std::mem::take(&mut self.reached_depth_limit)
     }
 
+    /// Returns an error if the printer has left out a part of what was parsed from `start` on. Two
+    /// such values cannot be compared.
+    pub(crate) fn omission_since(&self, start: usize) -> Option<Diagnostic> {
+        let offset = self.omission.filter(|offset| *offset >= start)?;
+        let message = "expected the whole value of a successful operation, but Clojure has not \
+            printed this part. Convert a Java array with `vec`, and set `*print-length*` to nil";
+        Some(Diagnostic::new(offset, message))
+    }
+
     /// Parses a value that is nested at most `depth` deep.
     pub(crate) fn value(&mut self, depth: usize) -> Parsed<Value> {
         match self.peek(depth)? {
@@ -53,9 +64,10 @@ impl<'a> Parser<'a> {
             b'(' => self.sequence(b')', depth).map(Value::List),
             b'{' => self.map(depth, None),
             b'"' => self.string().map(Value::String),
-            b':' => self.keyword().map(Value::keyword),
+            b':' => self.keyword_value(),
             b'\\' => self.char().map(Value::Char),
             b'#' => self.dispatch(depth),
+            b'^' => self.without_metadata(depth),
             _ => self.atom(),
         }
     }
@@ -132,6 +144,25 @@ impl<'a> Parser<'a> {
             return Err(self.error("expected a keyword: a colon and a name"));
         }
         Ok(name)
+    }
+
+    /// Parses a keyword in a value, where its name may begin with a colon, as in `(keyword ":a")`.
+    #[inline]
+    fn keyword_value(&mut self) -> Parsed<Value> {
+        if self.text.as_bytes().get(self.offset + 1) != Some(&b':') {
+            return self.keyword().map(Value::keyword);
+        }
+        self.take();
+        Ok(Value::keyword(self.word()))
+    }
+
+    /// Parses `^metadata value`.
+    fn without_metadata(&mut self, depth: usize) -> Parsed<Value> {
+        // Both parts count as nested, or a chain of them could overflow the stack.
+        let inside = self.inside(depth)?;
+        self.take();
+        self.value(inside)?;
+        self.value(inside)
     }
 
     /// Parses a tag, if one is next, and returns it without the `#`.
@@ -216,6 +247,9 @@ impl<'a> Parser<'a> {
         if word.is_empty() {
             return Err(self.unexpected("a value"));
         }
+        if word == atom::ELISION {
+            self.omission = Some(start);
+        }
         atom::atom(word).map_err(|expected| {
             self.offset = start;
             self.error(format!("{expected}, found `{}`", visible(word)))
@@ -270,15 +304,17 @@ impl<'a> Parser<'a> {
         Ok(Items::of(self.elements.drain(first..)))
     }
 
-    /// Parses a map. If `namespace` is given, keyword keys that have no namespace are qualified
-    /// with it.
+    /// Parses a map. If `namespace` is given, keywords and symbols among its keys that have no
+    /// namespace are qualified with it.
     fn map(&mut self, depth: usize, namespace: Option<&str>) -> Parsed<Value> {
         let inside = self.inside(depth)?;
         self.take();
         let mut entries = Vec::new();
         while self.peek(inside)? != b'}' {
             let mut key = self.value(inside)?;
-            if let (Some(namespace), Value::Keyword(name)) = (namespace, &mut key) {
+            if let (Some(namespace), Value::Keyword(name) | Value::Symbol(name)) =
+                (namespace, &mut key)
+            {
                 *name = in_namespace(name, namespace);
             }
             if self.peek(inside)? == b'}' {
@@ -306,8 +342,56 @@ impl<'a> Parser<'a> {
                 }
                 self.map(depth, Some(namespace))
             }
+            Some(b'"') => self.regex(depth),
+            Some(b'\'') => {
+                let inside = self.inside(depth)?;
+                self.offset += 2;
+                Ok(Value::tagged("var", self.value(inside)?))
+            }
+            Some(b'<') => self.unreadable_object(),
             _ => self.tagged(depth),
         }
+    }
+
+    /// Parses `#"…"`, in which a backslash is no escape, but protects the next character.
+    fn regex(&mut self, depth: usize) -> Parsed<Value> {
+        self.inside(depth)?;
+        let start = self.offset + 2;
+        let mut end = start;
+        loop {
+            match self.text.as_bytes().get(end) {
+                Some(b'"') => break,
+                Some(b'\\') => end += 2,
+                Some(_) => end += 1,
+                None => {
+                    return Err(
+                        self.error("expected the pattern that begins here to end with `\"`")
+                    );
+                }
+            }
+        }
+        self.offset = end + 1;
+        Ok(Value::tagged("regex", Value::string(&self.text[start..end])))
+    }
+
+    /// Parses `#<…>`. Such objects nest, and the text of one may have arrows.
+    fn unreadable_object(&mut self) -> Parsed<Value> {
+        let rest = &self.text[self.offset..];
+        let mut open = 0_usize;
+        for (position, pair) in rest.as_bytes().windows(2).enumerate() {
+            match pair {
+                [_, b'\n'] => break,
+                [b'-' | b'=', b'>'] => {}
+                [_, b'<'] => open += 1,
+                [_, b'>'] => open -= 1,
+                _ => {}
+            }
+            if open == 0 {
+                self.offset += position + 2;
+                return Ok(Value::string(&rest[..position + 2]));
+            }
+        }
+        Err(self.error("expected the object that begins here to end with `>` on its line"))
     }
 
     fn symbolic_float(&mut self) -> Parsed<Value> {
@@ -325,6 +409,7 @@ impl<'a> Parser<'a> {
     }
 
     fn tagged(&mut self, depth: usize) -> Parsed<Value> {
+        let start = self.offset;
         let Some(tag) = self.tag() else {
             return Err(
                 self.error("expected a tag, a set, a discard or a symbolic number after `#`")
@@ -336,7 +421,11 @@ impl<'a> Parser<'a> {
             tag::TAGGED => self.tagged_pair(depth),
             _ => {
                 let inside = self.inside(depth)?;
-                Ok(Value::tagged(tag, self.value(inside)?))
+                let form = self.value(inside)?;
+                if objects::is_array(tag, &form) {
+                    self.omission = Some(start);
+                }
+                Ok(objects::tagged(tag, form))
             }
         }
     }

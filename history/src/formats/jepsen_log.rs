@@ -12,7 +12,7 @@
 use memchr::memmem;
 
 use crate::diagnostic::Diagnostic;
-use crate::edn::Parser;
+use crate::edn::{Parser, is_observation};
 use crate::event::process;
 use crate::foreign::{ForeignEvent, Recorded};
 use crate::names::Names;
@@ -79,6 +79,9 @@ fn operation(line: &str, start: usize, names: &Names) -> Result<ForeignEvent, Di
     let f = match part(&mut parser, "a function")? {
         (_, Value::Keyword(name)) => Some(names.intern(&name)),
         (_, Value::Nil) => None,
+        // `jepsen.nemesis/f-map` makes functions such as `[:primary :kill]`.
+        (_, f @ Value::Vector(_)) => Some(names.intern(&f.to_string())),
+        (_, Value::String(name)) => Some(names.intern(&name)),
         (offset, found) => return Err(wrong(offset, "a function: a keyword", &found)),
     };
     let before_value = parser.offset();
@@ -103,6 +106,11 @@ fn operation(line: &str, start: usize, names: &Names) -> Result<ForeignEvent, Di
         }
         Err(error) => return Err(error),
     };
+    if let Some(omission) = parser.omission_since(before_value)
+        && is_observation(Some(&process), kind)
+    {
+        return Err(omission);
+    }
     let value_is_error = process.is_client()
         && matches!(kind, Some(EventKind::Fail | EventKind::Info))
         && error.is_none()

@@ -2,6 +2,8 @@
 
 use labrys_history::{MAX_DEPTH, Value, read_value};
 
+use crate::support::{error_of, read};
+
 fn vector(elements: impl IntoIterator<Item = Value>) -> Value {
     Value::Vector(elements.into_iter().collect())
 }
@@ -34,9 +36,13 @@ fn every_form_is_read() {
         ("a.b/c'", Value::Symbol("a.b/c'".into())),
         ("-", Value::Symbol("-".into())),
         ("->x", Value::Symbol("->x".into())),
-        ("1/2", Value::Symbol("1/2".into())),
-        ("1.5M", Value::Symbol("1.5M".into())),
-        ("0x4bd07fe5", Value::Symbol("0x4bd07fe5".into())),
+        ("1/3", Value::Symbol("1/3".into())),
+        (":rabbit@n1", Value::keyword("rabbit@n1")),
+        ("::a", Value::keyword(":a")),
+        ("a~b", Value::Symbol("a~b".into())),
+        (r#"#"a\"b\d""#, Value::tagged("regex", Value::string(r#"a\"b\d"#))),
+        ("#'a/b", Value::tagged("var", Value::Symbol("a/b".into()))),
+        ("#<Ref@1f: #<Map {a -> b}>>", Value::string("#<Ref@1f: #<Map {a -> b}>>")),
         ("\\a", Value::Char('a')),
         ("\\u", Value::Char('u')),
         ("\\(", Value::Char('(')),
@@ -70,6 +76,59 @@ fn every_form_is_read() {
 }
 
 #[test]
+fn what_clojure_prints_for_equal_values_is_read_as_one_value() {
+    let groups: [&[&str]; 11] = [
+        &["1.5", "1.5M", "1.50M", "15E-1M", "3/2"],
+        &["-1.75", "-1.750M", "-7/4"],
+        &["0", "0M", "0E-8M"],
+        &["1000", "1000M", "1E+3M", "1000.00M", "1000N", "0x3e8", "36rRS"],
+        &["100000000000000000000000N", "1E+23M"],
+        &["0.1000000000000000000001", "0.10000000000000000000010M"],
+        &[
+            r#"#inst "1970-01-01T00:00:00.005-00:00""#,
+            r#"#inst "1970-01-01T00:00:00.005000000-00:00""#,
+            r#"#inst "1970-01-01T02:00:00.005+02:00""#,
+        ],
+        &[r#"#inst "1970-01-01T00:00:00.005000001-00:00""#],
+        &[
+            r#"#object[java.time.LocalDate 0x2ba45490 "2020-01-02"]"#,
+            r#"#object[java.time.LocalDate 0x37ff4054 "2020-01-02"]"#,
+        ],
+        &[r#"#object[java.time.LocalDate 0x2ba45490 "2020-01-03"]"#],
+        &["{a/b [1]}", "#:a{b [1]}", "{a/b ^{:line 1} [1]}"],
+    ];
+    for (position, group) in groups.iter().enumerate() {
+        let first = read_value(group[0]).unwrap();
+        for text in *group {
+            // The variants must be the same too, because a counter or a bank needs integers.
+            assert_eq!(format!("{:?}", read_value(text).unwrap()), format!("{first:?}"), "{text}");
+        }
+        assert_eq!(read_value(&first.to_string()).unwrap(), first);
+        assert!(groups[..position].iter().all(|other| read_value(other[0]).unwrap() != first));
+    }
+}
+
+#[test]
+fn a_value_that_was_not_printed_whole_is_refused_where_a_model_would_compare_it() {
+    for value in [r#"#object["[B" 0x894858 "[B@894858"]"#, "[1 2 ...]"] {
+        let edn = format!(
+            "{{:process :nemesis :type :info :f [:a :kill] :value {value}}}\n\
+             {{:process 0 :type :invoke :f :read :value nil}}\n\
+             {{:process 0 :value RESULT :f :read :type :ok :debug {value}}}"
+        );
+        let log = format!(
+            ":nemesis\t:info\t[:a :kill]\t{value}\n0\t:invoke\t:read\tnil\n0\t:ok\t:read\tRESULT"
+        );
+        for text in [edn, log] {
+            let history = read(&text.replace("RESULT", "1")).history;
+            assert_eq!(&*history.events()[0].f, "[:a :kill]");
+            let error = error_of(&text.replace("RESULT", value));
+            assert!(error.starts_with("h:3:") && error.contains("has not printed"), "{error}");
+        }
+    }
+}
+
+#[test]
 fn invalid_edn_is_refused_with_what_was_expected() {
     for (text, expected) in [
         ("", "expected a value or a closing bracket, found the end of the file"),
@@ -84,7 +143,6 @@ fn invalid_edn_is_refused_with_what_was_expected() {
         ("\"\\ud800\"", "expected a \\u escape that is a character, not half of one"),
         ("\"\\ud800\\u0041\"", "expected a \\u escape that is a character, not half of one"),
         (":", "expected a keyword: a colon and a name"),
-        ("::a", "expected a keyword: a colon and a name"),
         ("\\abc", "expected a character"),
         ("\\u+123", "expected a character"),
         ("\\", "expected a character, found the end of the file"),
@@ -92,14 +150,17 @@ fn invalid_edn_is_refused_with_what_was_expected() {
         ("1a", "expected a number, found `1a`"),
         ("1.5.2", "expected a number, found `1.5.2`"),
         ("##inf", "expected ##NaN, ##Inf or ##-Inf"),
-        ("#\"regex\"", "expected a tag, a set, a discard or a symbolic number after `#`"),
-        ("#<Object>", "expected a tag"),
-        ("#", "expected a tag"),
+        ("1E+999999999M", "expected a number"),
+        ("1/2/3", "expected a number"),
+        ("37r1", "expected a number"),
+        ("0x-1", "expected a number"),
+        ("#\"regex\\", "expected the pattern that begins here to end with `\"`"),
+        ("#<Object\n>", "expected the object that begins here to end with `>`"),
+        ("#", "expected a tag, a set, a discard or a symbolic number after `#`"),
         ("#a", "found the end of the file"),
         ("#:n [1]", "expected a map, found `[`"),
-        ("^:a b", "expected a value, found `^`"),
         ("'a", "expected a value, found `'a`"),
-        ("@a", "expected a value, found `@`"),
+        ("@a", "expected a value, found `@a`"),
         ("#_", "found the end of the file"),
     ] {
         let error = read_value(text).expect_err(text);
@@ -118,6 +179,9 @@ fn unbounded_nesting_is_an_error_not_a_stack_overflow() {
         "#a ",
         "#a[",
         "#_",
+        "#'",
+        "^",
+        "^:a ",
         "#_#_ ",
         "[#_",
         "#:a{:b ",
@@ -135,7 +199,9 @@ fn values_that_edn_does_not_have_are_written_with_our_tags() {
         (Value::keyword(""), "#labrys/keyword \"\""),
         (Value::Symbol("nil".into()), "#labrys/symbol \"nil\""),
         (Value::Symbol("12".into()), "#labrys/symbol \"12\""),
-        (Value::Symbol("1/2".into()), "1/2"),
+        (Value::Symbol("1/3".into()), "1/3"),
+        (Value::Symbol("1.5M".into()), "#labrys/symbol \"1.5M\""),
+        (Value::keyword("a@b"), "#labrys/keyword \"a@b\""),
         (Value::tagged("a b", Value::Nil), "#labrys/tagged [\"a b\" nil]"),
         (
             Value::tagged("labrys/keyword", Value::string("a")),
