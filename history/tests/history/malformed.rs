@@ -114,12 +114,11 @@ VALID⏎VALID => 2:1 process 0 invokes `abc` while its `abc` of event 0 is still
 VALID => 1:1 expected the function of the operation
 [{"ClientId":0,"Input":{"Op":"put","Key":"x","Foo":7},"Call":0,"Output":{"Value":""},"Return":0}] \
     => 1:* not standard: Input.Foo
-{"ClientId":0,"Input":{"Type":"txn","Range":null,"Txn":{"Conditions":[{"Key":"x",\
-    "ExpectedRevision":4}],"OperationsOnSuccess":[{"Type":"put-operation","Put":{"Key":"x",\
-    "Value":{"Value":"1"},"LeaseID":7},"Delete":{"Key":""}}],\
-    "OperationsOnFailure":[{"Type":"delete-operation","Put":{"Key":""},"Delete":{"Key":"x"}}]}},\
-    "Call":0,"Output":{"Error":"timeout"},"Return":5} \
-    => 1:1 expected a transaction that writes in one of its branches
+{"ClientId":0,"Input":{"Type":"txn","Range":null,"Txn":{"OperationsOnSuccess":[\
+    {"Type":"delete-operation","Delete":{"Key":"x","End":"y"}}]}},"Call":0,"Output":{},"Return":5} \
+    => 1:1 the request has the option `End`, which Labrys does not know
+{"ClientId":0,"Input":{"Type":"restore","Range":null,"Txn":null},"Call":0,"Output":{},"Return":5} \
+    => 1:1 expected a `Type` among range, txn,
 "#,
     ),
     (

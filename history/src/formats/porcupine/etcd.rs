@@ -6,6 +6,9 @@
 //!
 //! - A request with one micro-operation is a `get`, `put` or `delete`; any other request is a
 //!   `txn`. A range request becomes a read of each key that it returned.
+//! - A range with `KeysOnly` shows only that its keys exist. So does a failed `cas` from nil, which
+//!   is what each of those keys becomes.
+//! - A transaction with an unknown outcome may have taken either of its branches.
 //! - `Error` means an unknown outcome, `ClientError` a failure.
 //! - Revoking a lease may delete each key that was ever put under it.
 //!
@@ -16,14 +19,14 @@
 use std::collections::BTreeMap;
 
 use super::Operation;
-use crate::diagnostic::Diagnostic;
+use crate::diagnostic::{Diagnostic, visible};
 use crate::event::unsigned;
 use crate::foreign::{ForeignEvent, Recorded};
 use crate::functions::argument_of;
 use crate::read::Reader;
 use crate::record::Content;
 use crate::times::Time;
-use crate::{EventKind, Process, Value};
+use crate::{EventKind, Process, ReadOptions, Value};
 
 /// The state of translating a file's requests.
 #[derive(Default)]
@@ -32,13 +35,45 @@ pub(super) struct Requests {
     leased: BTreeMap<Value, Vec<Value>>,
     /// The offset, call time and lease of each revocation.
     revoked: Vec<(usize, u64, Value)>,
+    /// The keys that the current request has returned without their values.
+    existing: Vec<Value>,
     /// Whether some request or response has information that is lost in the translation to a
     /// key-value map.
     is_lossy: bool,
 }
 
+/// The operations of a transaction that run if its conditions hold, or if they do not.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Branch {
+    Success,
+    Failure,
+}
+
+impl Branch {
+    fn operations(self, transaction: &Value) -> &[Value] {
+        match self {
+            Branch::Success => elements(transaction, "OperationsOnSuccess"),
+            Branch::Failure => elements(transaction, "OperationsOnFailure"),
+        }
+    }
+}
+
 /// A micro-operation of a request: `[f key value]`.
 type EtcdMicroOp = [Value; 3];
+
+/// The types of requests, and of the operations in a transaction.
+const REQUEST_TYPES: [&str; 6] =
+    ["range", "txn", "leaseGrant", "leaseRevoke", "defragment", "compact"];
+const OPERATION_TYPES: [&str; 3] = ["range-operation", "put-operation", "delete-operation"];
+
+/// The fields of each part of a request. Any other could change what the request does.
+const RANGE_OPTIONS: &[&str] = &["Start", "End", "Limit", "KeysOnly"];
+const PUT_OPTIONS: &[&str] = &["Key", "Value", "LeaseID"];
+const DELETE_OPTIONS: &[&str] = &["Key"];
+const CONDITION_OPTIONS: &[&str] = &["Key", "ExpectedRevision", "ExpectedVersion"];
+
+/// etcd's tests record a value of this many bytes, or more, as its hash.
+const HASHED_BYTES: usize = 20;
 
 pub(super) fn is_request(input: &Value) -> bool {
     ["Type", "Range", "Txn"].iter().all(|name| input.get(name).is_some())
@@ -62,15 +97,26 @@ impl Requests {
                 "expected `ClientId`, `Call` and `Return`: integers from 0",
             ));
         };
+        refuse_unknown(request, reader.options)
+            .map_err(|message| Diagnostic::new(offset, message))?;
         let outcome = outcome(response);
+        let return_ns = Some(return_ns).filter(|time| *time != i64::MAX as u64);
         self.is_lossy |= !is_zero(field(response, "Revision")) || !operation.others.is_empty();
         let steps = match text(request, "Type") {
             "range" if is_zero(field(field(request, "Range"), "Revision")) => {
                 self.steps_of_range(field(request, "Range"), field(response, "Range"))
             }
-            "txn" => self
-                .steps_of_transaction(request, response, outcome.0)
-                .map_err(|message| Diagnostic::new(offset, message))?,
+            "txn" => {
+                let transaction = field(request, "Txn");
+                let response = field(response, "Txn");
+                let (branch, other) = possible_branches(transaction, response, outcome.0);
+                if let Some(other) = other {
+                    let steps = self.steps_of_transaction(transaction, response, other);
+                    let other = record(steps, outcome.clone(), None, call_ns, return_ns);
+                    reader.push_record(Ok(other), offset)?;
+                }
+                self.steps_of_transaction(transaction, response, branch)
+            }
             other => {
                 if other == "leaseRevoke" && outcome.0 != EventKind::Fail {
                     self.revoked.push((
@@ -83,7 +129,15 @@ impl Requests {
                 return Ok(());
             }
         };
-        let return_ns = Some(return_ns).filter(|time| *time != i64::MAX as u64);
+        let existing = std::mem::take(&mut self.existing);
+        if outcome.0 == EventKind::Ok {
+            for key in &existing {
+                reader.push_record(Ok(existence(key.clone(), call_ns, return_ns)), offset)?;
+            }
+        }
+        if steps.is_empty() && !existing.is_empty() {
+            return Ok(());
+        }
         reader.push_record(
             Ok(record(steps, outcome, Some(Process::Client(client)), call_ns, return_ns)),
             offset,
@@ -92,46 +146,31 @@ impl Requests {
 
     fn steps_of_transaction(
         &mut self,
-        request: &Value,
+        transaction: &Value,
         response: &Value,
-        kind: EventKind,
-    ) -> Result<Vec<EtcdMicroOp>, String> {
-        let transaction = field(request, "Txn");
-        let response = field(response, "Txn");
-        let conditions = elements(transaction, "Conditions");
-        let success = elements(transaction, "OperationsOnSuccess");
-        let failure = elements(transaction, "OperationsOnFailure");
-        let writes = |operations: &[Value]| {
-            operations.iter().any(|operation| text(operation, "Type") != "range-operation")
-        };
-        let has_failed = match kind {
-            EventKind::Ok => *field(response, "Failure") == Value::Bool(true),
-            EventKind::Fail => false,
-            _ if conditions.is_empty() || !writes(failure) => false,
-            _ if !writes(success) => true,
-            _ => {
-                let expected = "expected a transaction that writes in one of its branches, as the \
-                    outcome does not show which was taken";
-                return Err(expected.to_owned());
-            }
-        };
+        branch: Branch,
+    ) -> Vec<EtcdMicroOp> {
         let mut steps = Vec::new();
-        for condition in conditions {
+        for condition in elements(transaction, "Conditions") {
             let is_new = ["ExpectedRevision", "ExpectedVersion"]
                 .iter()
                 .all(|name| is_zero(field(condition, name)));
-            if is_new && !has_failed {
+            if is_new && branch == Branch::Success {
                 steps.push([Value::keyword("r"), field(condition, "Key").clone(), Value::Nil]);
             } else {
                 self.is_lossy = true;
             }
         }
         let results = elements(response, "Results").iter().chain(std::iter::repeat(&Value::Nil));
-        for (operation, result) in (if has_failed { failure } else { success }).iter().zip(results)
-        {
+        for (operation, result) in branch.operations(transaction).iter().zip(results) {
             self.steps_of_operation(operation, result, &mut steps);
         }
-        Ok(steps)
+        // A key that the transaction writes need not exist before or after it.
+        let is_written = |key: &Value| {
+            steps.iter().any(|[f, other, _]| f.as_text() == Some("w") && other == key)
+        };
+        self.existing.retain(|key| !is_written(key));
+        steps
     }
 
     fn steps_of_operation(
@@ -161,14 +200,18 @@ impl Requests {
         }
     }
 
-    /// Returns a read for each key that a range request returned. A request for a single key always
-    /// gives one read, of nil if the key is absent.
+    /// Returns a read for each key that a range request returned with its value. A request for a
+    /// single key that is absent gives a read of nil.
     fn steps_of_range(&mut self, range: &Value, response: &Value) -> Vec<EtcdMicroOp> {
         let read = |key: &Value, value: Value| [Value::keyword("r"), key.clone(), value];
         let found = elements(response, "KVs");
         let is_single = text(range, "End").is_empty();
         self.is_lossy |=
             !is_single || found.iter().any(|found| !is_zero(field(found, "ModRevision")));
+        if *field(range, "KeysOnly") == Value::Bool(true) && !found.is_empty() {
+            self.existing.extend(found.iter().map(|found| field(found, "Key").clone()));
+            return Vec::new();
+        }
         if is_single {
             return vec![read(
                 field(range, "Start"),
@@ -202,6 +245,72 @@ impl Requests {
             reader.source.omissions.push(omission.to_owned());
         }
         Ok(())
+    }
+}
+
+/// Fails if a request has a type or an option that the translation would ignore.
+fn refuse_unknown(request: &Value, options: &ReadOptions) -> Result<(), String> {
+    let check_type = |part: &Value, known: &[&str]| match text(part, "Type") {
+        name if known.contains(&name) => Ok(()),
+        name => {
+            Err(format!("expected a `Type` among {}, found `{}`", known.join(", "), visible(name)))
+        }
+    };
+    let check_options = |part: &Value, known: &[&str]| {
+        let Value::Map(entries) = part else { return Ok(()) };
+        for (name, value) in entries.iter() {
+            let name = name.as_text().unwrap_or_default();
+            let is_set =
+                !is_zero(value) && *value != Value::Bool(false) && value.as_text() != Some("");
+            if is_set && !known.contains(&name) && !options.ignores(name) {
+                return Err(format!(
+                    "the request has the option `{0}`, which Labrys does not know. If it does \
+                     not change what is read or written, add --ignore-field {0}",
+                    visible(name)
+                ));
+            }
+        }
+        Ok(())
+    };
+    check_type(request, &REQUEST_TYPES)?;
+    check_options(field(request, "Range"), &[RANGE_OPTIONS, &["Revision"]].concat())?;
+    let transaction = field(request, "Txn");
+    for condition in elements(transaction, "Conditions") {
+        check_options(condition, CONDITION_OPTIONS)?;
+    }
+    for branch in [Branch::Success, Branch::Failure] {
+        for operation in branch.operations(transaction) {
+            check_type(operation, &OPERATION_TYPES)?;
+            check_options(field(operation, "Range"), RANGE_OPTIONS)?;
+            check_options(field(operation, "Put"), PUT_OPTIONS)?;
+            check_options(field(operation, "Delete"), DELETE_OPTIONS)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the branch that a transaction took. If the outcome is unknown and both branches write,
+/// returns both.
+fn possible_branches(
+    transaction: &Value,
+    response: &Value,
+    kind: EventKind,
+) -> (Branch, Option<Branch>) {
+    let writes = |branch: Branch| {
+        let operations = branch.operations(transaction);
+        operations.iter().any(|operation| text(operation, "Type") != "range-operation")
+    };
+    let can_fail = !elements(transaction, "Conditions").is_empty();
+    match kind {
+        EventKind::Ok if *field(response, "Failure") == Value::Bool(true) => {
+            (Branch::Failure, None)
+        }
+        EventKind::Info if can_fail && writes(Branch::Failure) => {
+            (Branch::Failure, writes(Branch::Success).then_some(Branch::Success))
+        }
+        EventKind::Invoke | EventKind::Ok | EventKind::Fail | EventKind::Info => {
+            (Branch::Success, None)
+        }
     }
 }
 
@@ -250,13 +359,36 @@ fn record(
     Content::Operation { completion, start: Time::Whole(call_ns), argument, given: Vec::new() }
 }
 
-/// Returns a key's value: its text, or its hash if the file has only the hash. etcd's tests hash
-/// long values.
+/// Builds an operation that shows only that `key` exists. It has a process of its own, because it
+/// is concurrent with those for the other keys of its range.
+fn existence(key: Value, call_ns: u64, return_ns: Option<u64>) -> Content {
+    let argument = Value::vector([Value::Nil, Value::Nil]);
+    let completion = ForeignEvent {
+        kind: Some(EventKind::Fail),
+        f: Some("cas".into()),
+        key: Some(key),
+        value: argument.clone(),
+        error: Some(Value::keyword("precondition-failed")),
+        recorded: Recorded::value(true),
+        time: return_ns.map(Time::Whole),
+        ..ForeignEvent::default()
+    };
+    Content::Operation { completion, start: Time::Whole(call_ns), argument, given: Vec::new() }
+}
+
+/// Returns a key's value: its text, or its hash if it is long.
 fn contents(value: &Value) -> Value {
     match (text(value, "Value"), field(value, "Hash")) {
         ("", hash) if !is_zero(hash) => hash.clone(),
+        // The put of a transaction is recorded in full, but a read of its value is not.
+        (text, _) if text.len() >= HASHED_BYTES => Value::Int(fnv_1a(text).into()),
         (text, _) => Value::string(text),
     }
+}
+
+/// Returns the 32-bit FNV-1a hash, as Go's `hash/fnv` does.
+fn fnv_1a(text: &str) -> u32 {
+    text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }
 
 /// Returns a field, or nil if it is missing: Go omits some fields that have their zero value.
