@@ -149,6 +149,7 @@ fn subject(model: ModelId) -> Subject {
         ModelId::Counter => new(By(&["read", "add-and-get"]), |draw| {
             generate(Counter::with(&["add", "add-and-get", "decrement", "read", "read"]), draw)
         }),
+        ModelId::CounterBounds => new(Never, workloads::counter_bounds),
         ModelId::Echo => new(By(&["echo"]), workloads::echo).without_initial_state(),
         ModelId::EventualCounter => new(Proposed(&["add", "read"]), workloads::eventual_counter),
         ModelId::FencedLock => lock(model, By(&["acquire", "release"]), Kind::Fenced),

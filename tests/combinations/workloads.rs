@@ -133,7 +133,7 @@ pub fn causal_reverse(draw: &mut Draw) -> Option<History> {
 
 /// A read may be stale, but a final read must have every acknowledged addition.
 pub fn eventual_counter(draw: &mut Draw) -> Option<History> {
-    let mut history = run(
+    let history = run(
         Counter::with(&["add", "add", "read"]),
         draw,
         |Ending { states, is_valid, .. }| {
@@ -147,8 +147,23 @@ pub fn eventual_counter(draw: &mut Draw) -> Option<History> {
             ]
         },
     )?;
-    // A read before all additions shows the initial total. Without it, a lower one would explain
-    // the loss.
+    Some(with_first_read(history, draw))
+}
+
+/// A read must have every acknowledged addition.
+pub fn counter_bounds(draw: &mut Draw) -> Option<History> {
+    let counter = Counter::with(&["add", "add", "read"]);
+    let history = run(counter, draw, |Ending { states, is_valid, .. }| {
+        let total = states.last().unwrap().total;
+        let last = Data::Int(if is_valid { total + 100 } else { total });
+        vec![update("add", &Data::Int(100)), read(last)]
+    })?;
+    Some(with_first_read(history, draw))
+}
+
+/// Adds a read before all additions, which shows the initial total. Without it, a lower one would
+/// explain a loss.
+fn with_first_read(mut history: History, draw: &mut Draw) -> History {
     for (number, key) in draw.objects().into_iter().enumerate() {
         let initial = if let Data::Map(by_key) = &history.initial {
             &by_key[number].1
@@ -162,7 +177,7 @@ pub fn eventual_counter(draw: &mut Draw) -> Option<History> {
             Operation { process: LAST, start, end: Some(start + 50), call: call.on(key), outcome },
         );
     }
-    Some(history)
+    history
 }
 
 /// Values may be dequeued in any order and more than once, but must not be lost.

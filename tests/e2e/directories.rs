@@ -7,7 +7,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
-use crate::common::{INVALID, UNKNOWN, USAGE, finish, labrys, run};
+use crate::common::{Finished, INVALID, UNKNOWN, USAGE, finish, labrys, run};
 
 const RUN: &str = "store/test/20240919T134641.076+0530";
 
@@ -180,6 +180,155 @@ fn a_run_is_checked_for_what_its_test_asked() {
                 .expect_code(code)
                 .expect_words(&[words]);
         }
+    }
+}
+
+/// Checks a run of Jepsen that has this history and one more file.
+fn check_run(history: &str, name: &str, content: &str) -> Finished {
+    let directory = tempfile::tempdir().unwrap();
+    write(&directory.path().join("run/history.edn"), history);
+    write(&directory.path().join("run").join(name), content);
+    run(directory.path(), "check run")
+}
+
+#[test]
+fn a_run_is_held_to_what_its_checker_promises_and_no_more() {
+    let history = |operations: &[(&str, &str, &str)]| lines(operations, true).concat();
+    let counter = |last: &str| {
+        "{:type :invoke, :f :add, :value 1, :process 2}\n".to_owned()
+            + &history(&[("read", "nil", "1"), ("read", "nil", "0")])
+            + "{:type :ok, :f :add, :value 1, :process 2}\n"
+            + &history(&[("read", "nil", last)])
+    };
+    let set = |last| history(&[("add", "1", "1"), ("add", "2", "2"), ("read", "nil", last)]);
+    let queue = |last| {
+        history(&[
+            ("enqueue", "1", "1"),
+            ("enqueue", "2", "2"),
+            ("dequeue", "nil", "2"),
+            ("dequeue", "nil", last),
+        ])
+    };
+    let fork = |last| {
+        history(&[
+            ("write", "[[:w 0 1]]", "[[:w 0 1]]"),
+            ("write", "[[:w 1 1]]", "[[:w 1 1]]"),
+            ("read", "[[:r 0 nil] [:r 1 nil]]", "[[:r 0 1] [:r 1 nil]]"),
+            ("read", "[[:r 0 nil] [:r 1 nil]]", last),
+        ])
+    };
+    // Each row has a history that only the checker allows, and one that it forbids.
+    for (allowed, forbidden, keys, class) in [
+        (counter("1"), counter("0"), ":reads [[0 1 1]], :errors []", "#jepsen.checker.Counter{}"),
+        (
+            set("[1 2 2]"),
+            set("[1 1]"),
+            r##":lost "#{}", :unexpected "#{}", :recovered "#{}""##,
+            "#object[jepsen.checker$set$reify__1 0x1f \"\"]",
+        ),
+        (queue("1"), queue("2"), ":final-queue {}", "#jepsen.checker.Queue{:model {}}"),
+        (
+            fork("[[:r 0 1] [:r 1 1]]"),
+            fork("[[:r 0 nil] [:r 1 1]]"),
+            ":reads-count 2, :early-read-count 0, :late-read-count 1",
+            "#object[jepsen.tests.long_fork$checker$reify__1 0x1f \"\"]",
+        ),
+    ] {
+        // Another part of the results has failed, and has forms that are not EDN.
+        let results = |others: &str| {
+            format!(
+                "{{:workload {{:valid? true, {keys}}}, {others}\n \
+                 :crash {{:valid? false, :pattern #\"pa\\w+\", :node :db@n1}}, :valid? false}}"
+            )
+        };
+        let log = format!("jepsen.core: Running test:\n{{:checker\n {class}\n :name \"a\"}}\n");
+        check_run(&allowed, "results.edn", &results("")).expect_code(0);
+        check_run(&allowed, "jepsen.log", &log).expect_code(0);
+        check_run(&forbidden, "results.edn", &results("")).expect_code(INVALID);
+        let with_knossos = results(":linear {:valid? false, :configs ()},");
+        assert_ne!(check_run(&allowed, "results.edn", &with_knossos).code, Some(0), "{keys}");
+    }
+}
+
+#[test]
+fn a_bank_may_be_overdrawn_if_jepsen_accepted_that() {
+    let transfer = "{:from 1, :to 0, :amount 3}";
+    for (last, errors, code) in [
+        ("{0 103.00M, 1 -3.00M}", "{}", 0),
+        ("{0 103, 1 -3}", "{:negative-value {:count 1}}", INVALID),
+        ("{0 100, 1 -3}", "{:wrong-total {:count 1}}", INVALID),
+    ] {
+        let operations = [
+            ("read", "nil", "{0 100, 1 0}"),
+            ("transfer", transfer, transfer),
+            ("read", "nil", last),
+        ];
+        let is_valid = code == 0;
+        let results = format!(
+            "{{:SI {{:valid? {is_valid}, :read-count 2, :error-count 0, :first-error nil, \
+             :errors {errors}}}, :valid? {is_valid}}}"
+        );
+        check_run(&lines(&operations, true).concat(), "results.edn", &results).expect_code(code);
+    }
+}
+
+#[test]
+fn a_level_may_have_the_name_that_elle_gives_it() {
+    let stale = [
+        ("txn", "[[:append 0 1]]", "[[:append 0 1]]"),
+        ("txn", "[[:r 0 nil]]", "[[:r 0 []]]"),
+        ("txn", "[[:r 0 nil]]", "[[:r 0 [1]]]"),
+    ];
+    for (level, code) in [(":PL-2.99", 0), (":PL-2+ :PL-3", 0), (":PL-SS", INVALID)] {
+        let log = format!("jepsen.core: Running test:\n{{:consistency-models [{level}]}}\n");
+        check_run(&lines(&stale, true).concat(), "jepsen.log", &log).expect_code(code);
+    }
+}
+
+#[test]
+fn the_options_of_a_request_to_etcd_say_what_it_has_seen() {
+    let range = |end: &str, keys_only: bool, found: &str| {
+        let found =
+            if found.is_empty() { "" } else { &format!(r#"{{"Key":"x","Value":{found}}}"#) };
+        format!(
+            r#""Input":{{"Type":"range","Txn":null,"Range":{{"Start":"x","End":"{end}",
+               "KeysOnly":{keys_only}}}}},"Output":{{"Range":{{"KVs":[{found}]}}}}"#
+        )
+    };
+    let transaction = |conditions: &str, success: &str, failure: &str, error: &str| {
+        format!(
+            r#""Input":{{"Type":"txn","Range":null,"Txn":{{"Conditions":[{conditions}],
+               "OperationsOnSuccess":[{success}],"OperationsOnFailure":[{failure}]}}}},
+               "Output":{{"Error":"{error}"}}"#
+        )
+    };
+    let put = |value: &str| {
+        format!(r#"{{"Type":"put-operation","Put":{{"Key":"x","Value":{{"Value":"{value}"}}}}}}"#)
+    };
+    let delete = transaction("", r#"{"Type":"delete-operation","Delete":{"Key":"x"}}"#, "", "");
+    let long = transaction("", &put("twenty bytes of text"), "", "");
+    let either =
+        transaction(r#"{"Key":"x","ExpectedRevision":2}"#, &put("2"), &put("3"), "timeout");
+    for (requests, code) in [
+        (vec![range("y", true, "{}")], 0),
+        (vec![range("", true, "{}")], 0),
+        (vec![range("y", false, "{}")], INVALID),
+        (vec![range("", true, "")], INVALID),
+        (vec![delete, range("y", true, "{}")], INVALID),
+        (vec![long, range("", false, r#"{"Hash":4282672563}"#)], 0),
+        (vec![either.clone(), range("", false, r#"{"Value":"2"}"#)], 0),
+        (vec![either.clone(), range("", false, r#"{"Value":"3"}"#)], 0),
+        (vec![either, range("", false, r#"{"Value":"4"}"#)], INVALID),
+    ] {
+        let first = [transaction("", &put("1"), "", ""), range("", false, r#"{"Value":"1"}"#)];
+        let line = |(client, request): (u32, &String)| {
+            let call = 10 * client;
+            format!("{{\"ClientId\":{client},{request},\"Call\":{call},\"Return\":{}}}\n", call + 5)
+        };
+        let text: String = (1..).zip(first.iter().chain(&requests)).map(line).collect();
+        let directory = tempfile::tempdir().unwrap();
+        write(&directory.path().join("operations.json"), text);
+        run(directory.path(), "check operations.json --ignore-field Revision").expect_code(code);
     }
 }
 

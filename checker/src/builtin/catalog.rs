@@ -39,6 +39,7 @@ catalog! {
     CasRegister = models::register::CAS_REGISTER,
     CausalReverse = workload_checkers::causal_reverse::CAUSAL_REVERSE,
     Counter = models::counter::COUNTER,
+    CounterBounds = workload_checkers::counter_bounds::COUNTER_BOUNDS,
     Echo = workload_checkers::echo::ECHO,
     EventualCounter = workload_checkers::eventual_counter::EVENTUAL_COUNTER,
     FencedLock = models::locks::FENCED_LOCK,

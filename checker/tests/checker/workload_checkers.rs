@@ -702,3 +702,44 @@ fn final_reads_of_a_counter_must_agree_on_a_possible_total() {
     }
     assert_eq!(validity(&[5], &[1, 6]), Validity::Unknown(UnknownKind::Incomplete));
 }
+
+#[test]
+fn a_counter_read_is_within_the_sums_that_its_concurrent_additions_allow() {
+    let mut rng = Seed(1).rng();
+    for _ in 0..500 {
+        let mut operation = |process, f: &str, argument, kind| {
+            let invoked = 2 * rng.random_range(0..10);
+            let completed = invoked + 1 + 2 * rng.random_range(0..4);
+            let result = Value::Int(rng.random_range(-4..8));
+            let result = if f == "read" { result } else { Value::clone(&argument) };
+            Op { process, f: f.to_owned(), argument, kind, result, invoked, completed }
+        };
+        let additions = [
+            (1, EventKind::Ok),
+            (4, EventKind::Ok),
+            (-3, EventKind::Ok),
+            (2, EventKind::Info),
+            (7, EventKind::Fail),
+        ];
+        let mut ops: Vec<Op> = (1..)
+            .zip(additions)
+            .map(|(process, (amount, kind))| operation(process, "add", Value::Int(amount), kind))
+            .collect();
+        let read = operation(0, "read", Value::Nil, EventKind::Ok);
+        let mut sums = vec![0];
+        for add in ops.iter().filter(|add| add.kind != EventKind::Fail) {
+            let with: Vec<i64> =
+                sums.iter().map(|sum| sum + add.argument.as_int().unwrap()).collect();
+            if add.kind == EventKind::Ok && add.completed < read.invoked {
+                sums = with;
+            } else if add.invoked < read.completed {
+                sums.extend(with);
+            }
+        }
+        let total = read.result.as_int();
+        let is_within = sums.iter().min().copied() <= total && total <= sums.iter().max().copied();
+        ops.push(read);
+        let verdict = check_operations("counter-bounds", Initial::Value(Value::Nil), &ops);
+        assert_eq!(verdict.validity == Validity::Invalid, !is_within, "{total:?} in {sums:?}");
+    }
+}

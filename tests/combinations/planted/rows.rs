@@ -338,6 +338,10 @@ pub fn of(model: ModelId) -> Rows {
             .plant("vanished record", "* append a; read; hidden remove a; read"),
         ModelId::CausalReverse => set(&["write", "write", "read"])
             .plant("later write only", "lost write a; write b; read"),
+        ModelId::CounterBounds => Rows::of(Random, |_| Counter::with(&["add", "add", "read"]))
+            .without_unique_values()
+            .plant("lost addition", "lost add 10000; read")
+            .plant("repeated addition", "add 10000; hidden add 10000; read"),
         ModelId::EventualCounter => Rows::of(Random, |_| Counter::with(&["add", "add", "read"]))
             .without_unique_values()
             .plant("lost addition", "lost add 10000; read +final true")

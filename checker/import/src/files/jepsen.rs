@@ -14,7 +14,7 @@ use std::path::Path;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::verdict::Validity;
 use labrys_checker::{CheckSpec, ModelId};
-use labrys_history::{File, History, Value, read_start, read_value};
+use labrys_history::{EventKind, File, History, Value, read_start, read_value};
 
 use super::plain_name;
 use crate::arguments::has_levels;
@@ -44,41 +44,78 @@ const LOG_START_BYTES: usize = 1 << 20;
 const RESULTS_BYTES: usize = 16 << 20;
 
 /// A checker of Jepsen that asks for less than linearizability, although its operations are those
-/// of a linearizable object.
+/// of a linearizable object. See `jepsen/checker.clj` and `jepsen/tests/` in Jepsen's source.
 struct WeakerChecker {
+    /// The model that asks for the same.
     model: ModelId,
     /// The workloads of Maelstrom that use it.
     workloads: &'static [&'static str],
-    /// Keys that identify it in `results.edn`.
+    /// The keys that identify its part of `results.edn`.
     results: &'static [&'static str],
+    /// Its classes among the options in the log: a record in newer versions, and an anonymous
+    /// class in older ones.
+    classes: &'static [&'static str],
 }
 
-const WEAKER_CHECKERS: [WeakerChecker; 5] = [
+/// Jepsen's checker of linearizability, as in [`WeakerChecker`].
+const KNOSSOS_RESULTS: &[&str] = &["configs"];
+const KNOSSOS_CLASSES: [&str; 2] = ["jepsen.checker.Linearizable{", "jepsen.checker$linearizable$"];
+
+const BANK_RESULTS: &[&str] = &["read-count", "error-count", "first-error"];
+
+/// If a test has several of these checkers, the first one counts, so stricter ones come first.
+const WEAKER_CHECKERS: [WeakerChecker; 8] = [
     WeakerChecker {
         model: ModelId::Bank,
         workloads: &[],
-        results: &[":read-count", ":error-count", ":first-error"],
+        results: BANK_RESULTS,
+        classes: &["jepsen.tests.bank$checker$"],
     },
     WeakerChecker {
         model: ModelId::SetFull,
         workloads: &["broadcast", "g-set"],
-        results: &[":stable-count", ":never-read"],
+        results: &["stable-count", "never-read"],
+        // The log does not always show whether it has `:linearizable?`.
+        classes: &[],
+    },
+    WeakerChecker {
+        model: ModelId::CounterBounds,
+        workloads: &[],
+        results: &["reads", "errors"],
+        classes: &["jepsen.checker.Counter{", "jepsen.checker$counter$"],
     },
     WeakerChecker {
         model: ModelId::EventualCounter,
         workloads: &["g-counter", "pn-counter"],
-        results: &[":final-reads", ":acceptable"],
+        results: &["final-reads", "acceptable"],
+        classes: &[],
     },
     WeakerChecker {
         model: ModelId::TotalQueue,
         workloads: &[],
-        results: &[":recovered", ":unexpected", ":duplicated"],
+        results: &["recovered", "unexpected", "duplicated"],
+        classes: &["jepsen.checker.TotalQueue{", "jepsen.checker$total_queue$"],
     },
-    // `jepsen.checker/set`, which judges only the final read.
+    // `jepsen.checker/queue`, which asks only that each dequeue has an enqueue of its own.
     WeakerChecker {
-        model: ModelId::SetFull,
+        model: ModelId::Bag,
         workloads: &[],
-        results: &[":recovered", ":unexpected", ":lost \"#{"],
+        results: &["final-queue"],
+        classes: &["jepsen.checker.Queue{", "jepsen.checker$queue$"],
+    },
+    // `jepsen.checker/set`, which looks for the acknowledged elements in the final read, and
+    // ignores duplicates.
+    WeakerChecker {
+        model: ModelId::RecordAppend,
+        workloads: &[],
+        results: &["recovered", "unexpected", "lost"],
+        classes: &["jepsen.checker.Set{", "jepsen.checker$set$"],
+    },
+    WeakerChecker {
+        model: ModelId::LongFork,
+        workloads: &[],
+        results: &["reads-count", "early-read-count", "late-read-count"],
+        classes: &["jepsen.tests.long_fork$checker$"],
     },
 ];
 
@@ -142,7 +179,17 @@ impl JepsenRun {
         if clients().next().is_none() {
             return FromRun::default();
         }
-        if clients().all(|event| &*event.f == "txn") {
+        let results = self.results();
+        if spec.consistency.is_none()
+            && spec.model.is_none()
+            && let Some((model, source)) = self.weaker_checker(&log, results.as_ref(), history)
+        {
+            assumptions.push(format!(
+                "the test used the checker {}, as {source} says (change with --model)",
+                model.name()
+            ));
+            spec.model = Some(model.name().to_owned());
+        } else if clients().all(|event| &*event.f == "txn") {
             let named = option(&log, ":consistency-models")
                 .or_else(|| option(&log, ":expected-consistency-model"));
             if let Some(named) = named
@@ -161,14 +208,6 @@ impl JepsenRun {
                     None => unclear_levels = Some(named),
                 }
             }
-        } else if let (None, None, Some((model, source))) =
-            (&spec.consistency, &spec.model, self.weaker_checker(&log))
-        {
-            assumptions.push(format!(
-                "the test used the checker {}, as {source} says (change with --model)",
-                model.name()
-            ));
-            spec.model = Some(model.name().to_owned());
         }
         let is_bank = match &spec.model {
             Some(model) => matches!(ModelId::named(model), Some(ModelId::Bank | ModelId::Accounts)),
@@ -176,10 +215,10 @@ impl JepsenRun {
         };
         if is_bank
             && spec.initial.is_none()
-            && let Some(rules) = bank_rules(&log)
+            && let Some((rules, source)) = bank_rules(&log, results.as_ref(), history)
         {
             assumptions.push(format!(
-                "the bank has the rules {rules}, as {LOG} says (change with --initial)"
+                "the bank has the rules {rules}, as {source} says (change with --initial)"
             ));
             spec.initial = Some(rules);
         }
@@ -191,32 +230,57 @@ impl JepsenRun {
         FromRun { assumptions, finished, unclear_levels }
     }
 
-    /// Returns the test's checker and the file that names it.
-    fn weaker_checker(&self, log: &str) -> Option<(ModelId, &'static str)> {
+    /// Returns the contents of `results.edn`, if it can be read.
+    fn results(&self) -> Option<Value> {
+        read_value(&text(self.results.as_ref(), RESULTS_BYTES)).ok()
+    }
+
+    /// Returns the model for the test's checker, and the file that shows it.
+    fn weaker_checker(
+        &self,
+        log: &str,
+        results: Option<&Value>,
+        history: &History,
+    ) -> Option<(ModelId, &'static str)> {
+        let fits = |checker: &&WeakerChecker| {
+            let model = checker.model.declaration();
+            history.each_operation().all(|operation| model.function(operation.f()).is_some())
+        };
+        let find = |is_used: &dyn Fn(&WeakerChecker) -> bool| {
+            WEAKER_CHECKERS.iter().filter(|checker| is_used(checker)).find(fits)
+        };
         let is_maelstrom = self.has_maelstrom_files || log.contains("maelstrom.");
         let workload = if is_maelstrom { option(log, ":workload") } else { None };
-        let workload = workload.as_ref().and_then(Value::as_text);
-        if let Some(checker) = WEAKER_CHECKERS
-            .iter()
-            .find(|checker| workload.is_some_and(|name| checker.workloads.contains(&name)))
+        if let Some(workload) = workload.as_ref().and_then(Value::as_text)
+            && let Some(checker) = find(&|checker| checker.workloads.contains(&workload))
         {
             return Some((checker.model, LOG));
         }
-        // The results do not show a checker's options, which can make it stricter than ours. So
-        // they count only if they are valid, and have no part from Knossos.
-        let results = text(self.results.as_ref(), RESULTS_BYTES);
-        if validity(&results) != Some(Validity::Valid) || results.contains(":configs") {
+        let Some(results) = results else {
+            let classes = option_text(log, ":checker")?;
+            let has_any = |names: &[&str]| names.iter().any(|name| classes.contains(name));
+            if has_any(&KNOSSOS_CLASSES) {
+                return None;
+            }
+            return Some((find(&|checker| has_any(checker.classes))?.model, LOG));
+        };
+        if !parts(results, KNOSSOS_RESULTS).is_empty() {
             return None;
         }
-        let checker = WEAKER_CHECKERS
-            .iter()
-            .find(|checker| checker.results.iter().all(|key| results.contains(key)))?;
+        let checker = find(&|checker| !parts(results, checker.results).is_empty())?;
+        // The results do not show whether `set-full` had `:linearizable?`, and failed for that.
+        let has_failed = |part: &&Value| validity(part) == Some(Validity::Invalid);
+        if checker.model == ModelId::SetFull
+            && parts(results, checker.results).iter().any(has_failed)
+        {
+            return None;
+        }
         Some((checker.model, RESULTS))
     }
 
     /// Returns a note if Jepsen's verdict is the opposite of `ours`.
     pub fn disagreement(&self, ours: Validity) -> Option<String> {
-        match (ours, validity(&text(self.results.as_ref(), RESULTS_BYTES))?) {
+        match (ours, validity(&self.results()?)?) {
             (Validity::Invalid, Validity::Valid) => Some(format!(
                 "{RESULTS} says valid. If the test asks for less than was assumed here, choose \
                  that with --model, --consistency or --initial. Knossos also lets a read of nil \
@@ -266,38 +330,89 @@ fn text(file: Option<&File>, limit_bytes: usize) -> String {
 }
 
 /// Returns Jepsen's verdict, unless that is unknown.
-fn validity(results: &str) -> Option<Validity> {
-    Some(match read_value(results).ok()?.get("valid?")? {
+fn validity(results: &Value) -> Option<Validity> {
+    Some(match results.get("valid?")? {
         Value::Bool(true) => Validity::Valid,
         Value::Bool(false) => Validity::Invalid,
         _ => return None,
     })
 }
 
-/// Returns an option of the test. The log has them as a pretty-printed map, which is not valid EDN
-/// as a whole.
-fn option(log: &str, name: &str) -> Option<Value> {
+/// Returns the results of the checker that writes `keys`. `compose` and `independent` nest them in
+/// maps, the latter once for each key.
+fn parts<'r>(results: &'r Value, keys: &[&str]) -> Vec<&'r Value> {
+    let Value::Map(entries) = results else { return Vec::new() };
+    // Many tests drop a long list from their results, and keep its count.
+    let has = |key: &&str| results.get(key).or(results.get(&format!("{key}-count"))).is_some();
+    if results.get("valid?").is_some() && keys.iter().all(has) {
+        return vec![results];
+    }
+    entries.iter().flat_map(|(_, nested)| parts(nested, keys)).collect()
+}
+
+/// Returns the text of an option of the test, and of all that follows if it is the last. The log
+/// has them as a pretty-printed map, which is not valid EDN as a whole.
+fn option_text<'l>(log: &'l str, name: &str) -> Option<&'l str> {
     let (_, test) = log.split_once("Running test:")?;
     let (_, rest) = ["\n ", "\n{"].iter().find_map(|start| {
         [' ', '\n'].iter().find_map(|end| test.split_once(&format!("{start}{name}{end}")))
     })?;
-    // The value ends before the next option, or before the brace that ends the map.
-    let rest = rest.split("\n :").next()?;
-    // A set has a brace of its own.
+    rest.split("\n :").next()
+}
+
+/// Returns an option of the test.
+fn option(log: &str, name: &str) -> Option<Value> {
+    let rest = option_text(log, name)?;
+    // The last option ends before the brace that ends the map. A set has a brace of its own.
     let ends = rest.match_indices('}').map(|(end, _)| end).take(2);
     ends.chain([rest.len()]).find_map(|end| read_value(&rest[..end]).ok())
 }
 
-/// Returns the options of a bank test, as `--initial` takes them.
-fn bank_rules(log: &str) -> Option<String> {
-    let total = option(log, ":total-amount").and_then(|total| total.as_int());
-    let allows_negative = option(log, ":negative-balances?") == Some(Value::Bool(true));
-    let rules = [
-        total.map(|total| format!(":total {total}")),
-        allows_negative.then(|| ":negative-balances true".to_owned()),
-    ];
-    let rules: Vec<String> = rules.into_iter().flatten().collect();
-    (!rules.is_empty()).then(|| format!("{{{}}}", rules.join(", ")))
+/// Returns the options of a bank test, as `--initial` takes them, and the files that show them.
+fn bank_rules(
+    log: &str,
+    results: Option<&Value>,
+    history: &History,
+) -> Option<(String, &'static str)> {
+    let mut rules = Vec::new();
+    let mut source = LOG;
+    if let Some(total) = option(log, ":total-amount").and_then(|total| total.as_int()) {
+        rules.push(format!(":total {total}"));
+    }
+    let is_in_log = option(log, ":negative-balances?") == Some(Value::Bool(true));
+    // `jepsen.tests.bank/test` passes the option to its checker only, so the log often lacks it.
+    let is_in_results =
+        !is_in_log && results.is_some_and(|results| accepts_negative_balance(results, history));
+    if is_in_results {
+        source = if rules.is_empty() { RESULTS } else { "jepsen.log with results.edn" };
+    }
+    if is_in_log || is_in_results {
+        rules.push(":negative-balances true".to_owned());
+    }
+    (!rules.is_empty()).then(|| (format!("{{{}}}", rules.join(", ")), source))
+}
+
+/// Returns whether Jepsen's bank checker has seen a negative balance without objecting to it.
+fn accepts_negative_balance(results: &Value, history: &History) -> bool {
+    let has_no_objection = |part: &&Value| match part.get("errors") {
+        Some(errors @ Value::Map(_)) => errors.get("negative-value").is_none(),
+        _ => validity(part) == Some(Validity::Valid),
+    };
+    let parts = parts(results, BANK_RESULTS);
+    let mut reads =
+        history.events().iter().filter(|event| event.kind == EventKind::Ok && &*event.f == "read");
+    !parts.is_empty()
+        && parts.iter().all(has_no_objection)
+        && reads.any(|read| has_negative_balance(&read.value))
+}
+
+/// Returns whether the result of a read, which may be a pair `[key balances]`, is overdrawn.
+fn has_negative_balance(result: &Value) -> bool {
+    let Value::Map(balances) = result.as_sequence().and_then(<[Value]>::last).unwrap_or(result)
+    else {
+        return false;
+    };
+    balances.iter().any(|(_, balance)| balance.as_int().is_some_and(i64::is_negative))
 }
 
 /// Returns the isolation level that the test asked for. If it names several, that is the one which

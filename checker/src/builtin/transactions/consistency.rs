@@ -117,11 +117,29 @@ pub static LEVELS: [LevelRow; 28] = [
     ),
 ];
 
-/// Common aliases, and the names that they stand for.
-const ALIASES: [(&str, &str); 3] = [
+/// Common aliases, and the names that they stand for. Those after the first three are Elle's
+/// (`canonical-model-names` in `elle/consistency_model.clj`), which has most of them from Adya.
+const ALIASES: [(&str, &str); 20] = [
     ("strong-serializable", "strict-serializable"),
     ("causal", "strong-session-causal"),
     ("si", "snapshot-isolation"),
+    ("conflict-serializable", "serializable"),
+    ("PL-1", "read-uncommitted"),
+    ("PL-2", "read-committed"),
+    ("PL-CS", "cursor-stability"),
+    ("PL-2L", "monotonic-view"),
+    ("PL-MSR", "monotonic-snapshot-read"),
+    ("PL-2+", "consistent-view"),
+    ("PL-FCV", "forward-consistent-view"),
+    ("PL-2.99", "repeatable-read"),
+    ("PL-SI", "snapshot-isolation"),
+    ("PL-3U", "update-serializable"),
+    ("PL-3", "serializable"),
+    ("PL-SS", "strict-serializable"),
+    ("strong-session-PL-1", "strong-session-read-uncommitted"),
+    ("strong-session-PL-2", "strong-session-read-committed"),
+    ("strong-PL-1", "strong-read-uncommitted"),
+    ("strong-PL-2", "strong-read-committed"),
 ];
 
 /// The reflexive transitive closure of [`LevelRow::includes`], indexed by level.

@@ -54,7 +54,7 @@ pub(crate) static EVENTUAL_COUNTER: Declaration = Declaration {
 
 /// An inclusive range of totals.
 #[derive(Clone, Copy)]
-struct Range(i128, i128);
+pub(super) struct Range(pub i128, pub i128);
 
 impl Range {
     /// Returns the range after an addition that may or may not be visible.
@@ -62,7 +62,7 @@ impl Range {
         Range(self.0 + i128::from(amount.min(0)), self.1 + i128::from(amount.max(0)))
     }
 
-    fn contains(self, total: i64) -> bool {
+    pub(super) fn contains(self, total: i64) -> bool {
         (self.0..=self.1).contains(&total.into())
     }
 }
@@ -83,7 +83,7 @@ fn check(
     violations: &mut Violations,
 ) -> Result<(), CheckError> {
     let counter = Counter::with_initial(&initial.of(None))?;
-    let Calls { updates, reads } = Calls::of(operations)?;
+    let Calls { updates, reads } = Calls::of(&EVENTUAL_COUNTER, operations)?;
     let possible = possible_totals(counter.init(), &updates);
     for &(read, total) in &reads {
         violations.observe(1);
@@ -120,17 +120,20 @@ fn check(
 }
 
 /// The updates with their amounts, and the successful reads with their totals.
-struct Calls<'a, 'h> {
-    updates: Vec<(&'a Operation<'h>, i64)>,
-    reads: Vec<(&'a Operation<'h>, i64)>,
+pub(super) struct Calls<'a, 'h> {
+    pub updates: Vec<(&'a Operation<'h>, i64)>,
+    pub reads: Vec<(&'a Operation<'h>, i64)>,
 }
 
 impl<'a, 'h> Calls<'a, 'h> {
-    fn of(operations: &'a [Operation<'h>]) -> Result<Calls<'a, 'h>, CheckError> {
+    pub(super) fn of(
+        model: &Declaration,
+        operations: &'a [Operation<'h>],
+    ) -> Result<Calls<'a, 'h>, CheckError> {
         let mut calls = Calls { updates: Vec::new(), reads: Vec::new() };
         for operation in operations {
-            if EVENTUAL_COUNTER.function(operation.f()).is_none() {
-                return Err(EVENTUAL_COUNTER.unknown_function(operation).into());
+            if model.function(operation.f()).is_none() {
+                return Err(model.unknown_function(operation).into());
             }
             match Counter::default().meaning(operation)?.call() {
                 Some((_, CounterCall::Add(amount) | CounterCall::AddAndTotal(amount, _))) => {
@@ -145,7 +148,7 @@ impl<'a, 'h> Calls<'a, 'h> {
 }
 
 /// Returns the range of possible totals after each prefix of the updates.
-fn possible_totals(initial: i128, updates: Numbers<'_, '_>) -> Vec<Range> {
+pub(super) fn possible_totals(initial: i128, updates: Numbers<'_, '_>) -> Vec<Range> {
     let mut possible = vec![Range(initial, initial)];
     for (position, (_, amount)) in updates.iter().enumerate() {
         possible.push(possible[position].widened(*amount));
@@ -154,7 +157,7 @@ fn possible_totals(initial: i128, updates: Numbers<'_, '_>) -> Vec<Range> {
 }
 
 /// Returns the number of updates that were invoked before `read` completed.
-fn begun_before(read: &Operation<'_>, updates: Numbers<'_, '_>) -> usize {
+pub(super) fn begun_before(read: &Operation<'_>, updates: Numbers<'_, '_>) -> usize {
     updates.partition_point(|(update, _)| Some(update.invoked_at()) <= read.completed_at())
 }
 
@@ -179,7 +182,7 @@ fn final_totals(initial: i128, read: &Operation<'_>, updates: Numbers<'_, '_>) -
 
 /// Returns whether the operations are those of a counter, and some final read returned a number.
 fn is_shown_by(operations: &[Operation<'_>]) -> bool {
-    Calls::of(operations).is_ok_and(|Calls { updates, reads }| {
+    Calls::of(&EVENTUAL_COUNTER, operations).is_ok_and(|Calls { updates, reads }| {
         !updates.is_empty()
             && reads.iter().any(|(read, _)| is_marked_final(read) && has_total(read))
     })
@@ -187,15 +190,22 @@ fn is_shown_by(operations: &[Operation<'_>]) -> bool {
 
 /// Returns the initial values that put every read within its range.
 fn candidates(operations: &[Operation<'_>]) -> Candidates {
-    let Ok(Calls { updates, reads }) = Calls::of(operations) else { return Candidates::all([]) };
+    let Ok(Calls { updates, reads }) = Calls::of(&EVENTUAL_COUNTER, operations) else {
+        return Candidates::all([]);
+    };
     let possible = possible_totals(0, &updates);
     let of_reads =
         reads.iter().map(|&(read, total)| (total, possible[begun_before(read, &updates)]));
     let last = reads.iter().filter(|(read, _)| is_marked_final(read));
     let of_last = last.map(|&(read, total)| (total, final_totals(0, read, &updates)));
-    let initial = of_reads
-        .chain(of_last)
-        .map(|(total, added)| Range(i128::from(total) - added.1, i128::from(total) - added.0));
+    initial_values(of_reads.chain(of_last))
+}
+
+/// Returns the initial values that explain some reads, each given as its total and the range that
+/// the updates can have added by then.
+pub(super) fn initial_values(reads: impl Iterator<Item = (i64, Range)>) -> Candidates {
+    let initial =
+        reads.map(|(total, added)| Range(i128::from(total) - added.1, i128::from(total) - added.0));
     let Some(Range(least, most)) = initial.reduce(|a, b| Range(a.0.max(b.0), a.1.min(b.1))) else {
         return Candidates::all([]);
     };
@@ -208,8 +218,10 @@ fn candidates(operations: &[Operation<'_>]) -> Candidates {
 
 /// Returns whether `initial` is positive, and the first read exceeds what the updates until then
 /// allow.
-fn is_plausible(operations: &[Operation<'_>], initial: &Value) -> bool {
-    let Ok(Calls { updates, reads }) = Calls::of(operations) else { return false };
+pub(super) fn is_plausible(operations: &[Operation<'_>], initial: &Value) -> bool {
+    let Ok(Calls { updates, reads }) = Calls::of(&EVENTUAL_COUNTER, operations) else {
+        return false;
+    };
     let first = reads.iter().min_by_key(|(read, _)| read.completed_at());
     initial.as_int() > Some(0)
         && first.is_some_and(|&(read, total)| {

@@ -7,6 +7,7 @@
 
 pub(crate) mod bank;
 pub(crate) mod causal_reverse;
+pub(crate) mod counter_bounds;
 pub(crate) mod echo;
 pub(crate) mod eventual_counter;
 pub(crate) mod ids;

@@ -1,5 +1,5 @@
 //! Jepsen's `set-full` checker for a grow-only set: whether each element is retained, and when it
-//! becomes visible. With a single final read, it is Jepsen's `set`.
+//! becomes visible.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
@@ -28,7 +28,7 @@
 //! `record-append` is the same checker for files to which clients `append` records, as in GFS:
 //! records may be duplicated and separated by padding (nil), and a record becomes known only if its
 //! `append` is acknowledged. See Ghemawat, Gobioff and Leung, "The Google file system", SOSP 2003,
-//! section 3.3.
+//! section 3.3. With `add` for `append`, that is also what Jepsen's `set` asks for.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
@@ -66,7 +66,7 @@ pub(crate) static RECORD_APPEND: Declaration = Declaration {
     name: "record-append",
     description: "append, read of all records: none is lost; duplicates and nil padding are \
         allowed, as in GFS",
-    functions: &[Function::update(&["append"]), Function::query(&["read"])],
+    functions: &[Function::update(&["append", "add"]), Function::query(&["read"])],
     detection: Detection::Never,
     property: Property::Workload {
         check: |operations, initial, violations| check(FILE, operations, initial, violations),

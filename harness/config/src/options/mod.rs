@@ -180,6 +180,9 @@ macro_rules! options {
                 if !consistency_was_given && config.workload == sessions::NAME {
                     config.consistency = Guarantee::default().to_string();
                 }
+                if let Some(guarantee) = Guarantee::named(&config.consistency) {
+                    config.consistency = guarantee.to_string();
+                }
                 if let Some(level) = Level::named(&config.consistency)
                     && config.workload != sessions::NAME
                 {

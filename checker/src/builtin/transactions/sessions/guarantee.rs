@@ -103,6 +103,8 @@ impl Guarantee {
     /// Looks up a guarantee by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Guarantee> {
+        // Elle writes it as the abbreviation that it is.
+        let name = if name == "PRAM" { "pram" } else { name };
         Guarantee::ALL.into_iter().find(|guarantee| guarantee.name() == name)
     }
 
