@@ -8,23 +8,31 @@
 //!
 //! A `read` returns nil if the value is null or empty, or if the status is 404.
 //!
-//! `default_meaning` maps statuses to outcomes; the `statuses` setting overrides it.
+//! `default_meaning` maps statuses to outcomes; the `statuses` setting overrides it. Redirects are
+//! followed as RFC 9110 (15.4) says.
 
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::{CONTENT_LENGTH, HOST, LOCATION, TRANSFER_ENCODING};
-use hyper::{HeaderMap, Request, StatusCode, Uri};
+use hyper::header::{
+    AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, LOCATION, PROXY_AUTHORIZATION,
+    TRANSFER_ENCODING,
+};
+use hyper::http::response::Parts;
+use hyper::{HeaderMap, Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use labrys_history::Value;
 use labrys_workloads::register::RegisterOp;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use url::{Position, Url};
 
-use crate::clients::registers::{MAX_REPLY_BYTES, RegisterProtocol, Response, decode, tcp};
+use crate::clients::registers::{
+    MAX_REPLY_BYTES, Redirect, RegisterProtocol, Response, decode, tcp,
+};
 use crate::description::Variables;
 
 pub const NAME: &str = "http";
@@ -67,7 +75,7 @@ enum Meaning {
     /// The key has a different value. For a compare-and-set this is a mismatch; other operations
     /// count as rejected.
     PreconditionFailed,
-    /// The request should be sent to the node in the `Location` header.
+    /// The request should be sent to the URL in the `Location` header.
     Redirect,
     /// The operation was rejected without effect.
     Fail,
@@ -76,9 +84,10 @@ enum Meaning {
 }
 
 /// Returns the meaning of `status` according to RFC 9110.
-fn default_meaning(status: StatusCode) -> Meaning {
+fn default_meaning(status: StatusCode, op: &RegisterOp) -> Meaning {
     match status.as_u16() {
-        // 202 is accepted but not yet executed. 302 and 303 can follow a successful request. Many
+        302 | 303 if *op == RegisterOp::Read => Meaning::Redirect,
+        // 202 is accepted but not yet executed. 302 and 303 can follow a successful update. Many
         // servers send 408 while they are still working.
         202 | 302 | 303 | 408 => Meaning::Info,
         200..=299 => Meaning::Ok,
@@ -136,23 +145,78 @@ impl RegisterProtocol for Http {
         key: &str,
         op: &RegisterOp,
     ) -> Result<Response, String> {
-        let Some(request) = self.request(&connection.address, key, op)? else {
+        self.send(connection, key, op, None).await
+    }
+
+    async fn follow(
+        &self,
+        connection: &mut Connection,
+        key: &str,
+        op: &RegisterOp,
+        redirect: &Redirect,
+    ) -> Result<Response, String> {
+        self.send(connection, key, op, Some(redirect)).await
+    }
+
+    fn has_credentials(&self) -> bool {
+        let credentials = [AUTHORIZATION, PROXY_AUTHORIZATION, COOKIE];
+        self.headers
+            .keys()
+            .any(|name| credentials.iter().any(|known| name.eq_ignore_ascii_case(known.as_str())))
+    }
+}
+
+/// The request to which a response belongs.
+struct Sent<'a> {
+    op: &'a RegisterOp,
+    /// The URL, against which a relative `Location` is resolved.
+    url: String,
+    /// See [`Redirect::is_retrieval`].
+    is_retrieval: bool,
+}
+
+impl Http {
+    /// Sends the request for `op`, as `redirect` has changed it, and waits for the response.
+    async fn send(
+        &self,
+        connection: &mut Connection,
+        key: &str,
+        op: &RegisterOp,
+        redirect: Option<&Redirect>,
+    ) -> Result<Response, String> {
+        let Some(mut request) = self.request(&connection.address, key, op)? else {
             return Ok(Response::Unsupported);
         };
+        if let Some(path) = redirect.and_then(|redirect| redirect.path.as_ref()) {
+            match path.parse() {
+                Ok(uri) => *request.uri_mut() = uri,
+                Err(error) => return Ok(Response::Refused(format!("`Location`: {error}"))),
+            }
+        }
+        let is_retrieval = redirect.is_some_and(|redirect| redirect.is_retrieval);
+        if is_retrieval {
+            *request.method_mut() = Method::GET;
+            *request.body_mut() = Full::default();
+            request.headers_mut().remove(CONTENT_TYPE);
+            request.headers_mut().remove(CONTENT_LENGTH);
+        }
+        let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
+        let sent = Sent { op, url: format!("http://{}{path}", connection.address), is_retrieval };
         let response = match connection.requests.send_request(request).await {
             Err(error) if error.is_parse() => return Ok(Response::Unreadable(error.to_string())),
             response => response.map_err(|error| error.to_string())?,
         };
         let (head, body) = response.into_parts();
-        let body = Limited::new(body, MAX_REPLY_BYTES)
-            .collect()
-            .await
-            .map_err(|error| error.to_string())?;
-        self.interpret(op, head.status, &head.headers, &body.to_bytes())
+        match Limited::new(body, MAX_REPLY_BYTES).collect().await {
+            Ok(body) => self.interpret(&sent, &head, &body.to_bytes()),
+            Err(error) if error.is::<LengthLimitError>() => Ok(Response::Unreadable(format!(
+                "{}, with a body of more than {MAX_REPLY_BYTES} bytes",
+                head.status
+            ))),
+            Err(error) => Err(error.to_string()),
+        }
     }
-}
 
-impl Http {
     /// Builds the request for `op`, or returns `None` if it has no template.
     fn request(
         &self,
@@ -182,19 +246,13 @@ impl Http {
     }
 
     /// Interprets an HTTP response.
-    fn interpret(
-        &self,
-        op: &RegisterOp,
-        status: StatusCode,
-        headers: &HeaderMap,
-        body: &[u8],
-    ) -> Result<Response, String> {
-        let meaning =
-            self.statuses.get(status.as_str()).copied().unwrap_or_else(|| default_meaning(status));
-        let detail = format!(
-            "{status}: {}",
-            String::from_utf8_lossy(&body[..body.len().min(MAX_QUOTED_BYTES)]).trim()
-        );
+    fn interpret(&self, sent: &Sent<'_>, head: &Parts, body: &[u8]) -> Result<Response, String> {
+        let op = sent.op;
+        let status = head.status;
+        let headers = &head.headers;
+        let configured = self.statuses.get(status.as_str()).copied();
+        let meaning = configured.unwrap_or_else(|| default_meaning(status, op));
+        let detail = format!("{status}: {}", quoted(body));
         match (meaning, op) {
             (Meaning::Ok, RegisterOp::Read)
                 if body.is_empty() && !is_delimited(status, headers) =>
@@ -217,7 +275,18 @@ impl Http {
                 Ok(Response::Mismatch)
             }
             (Meaning::Redirect, _) => {
-                Ok(location(headers).map_or(Response::Refused(detail), Response::Redirected))
+                let Some(location) = headers.get(LOCATION) else {
+                    return Ok(Response::Refused(detail));
+                };
+                let is_retrieval =
+                    sent.is_retrieval || (status == StatusCode::SEE_OTHER && configured.is_none());
+                Ok(match resolve(&sent.url, &String::from_utf8_lossy(location.as_bytes())) {
+                    Ok(redirect) => Response::Redirected(Redirect { is_retrieval, ..redirect }),
+                    Err(why) => Response::Refused(format!(
+                        "{status} to `{}`: {why}",
+                        quoted(location.as_bytes())
+                    )),
+                })
             }
             (Meaning::Missing | Meaning::PreconditionFailed | Meaning::Fail, _) => {
                 Ok(Response::Refused(detail))
@@ -235,7 +304,7 @@ impl Http {
             Some(serde_json::Value::String(value)) if value.is_empty() => Ok(Value::Nil),
             Some(serde_json::Value::String(value)) => Ok(decode(value)),
             Some(value) => Ok(decode(&value.to_string())),
-            None => Err(format!("`{}` is not in `{text}`", self.value)),
+            None => Err(format!("`{}` is not in `{}`", self.value, quoted(body))),
         }
     }
 }
@@ -248,10 +317,27 @@ fn is_delimited(status: StatusCode, headers: &HeaderMap) -> bool {
         || headers.contains_key(TRANSFER_ENCODING)
 }
 
-/// Returns the address in the `Location` header.
-fn location(headers: &HeaderMap) -> Option<String> {
-    let uri: Uri = headers.get(LOCATION)?.to_str().ok()?.parse().ok()?;
-    Some(format!("{}:{}", uri.host()?, uri.port_u16().unwrap_or(80)))
+/// Returns the start of some text from a node, for an error.
+fn quoted(text: &[u8]) -> String {
+    String::from_utf8_lossy(&text[..text.len().min(MAX_QUOTED_BYTES)]).trim().to_owned()
+}
+
+/// Resolves `location`, which may be relative, against the URL of the request.
+fn resolve(base: &str, location: &str) -> Result<Redirect, String> {
+    let base = Url::parse(base).map_err(|error| error.to_string())?;
+    let url = base.join(location).map_err(|error| error.to_string())?;
+    let ("http", Some(host), Some(port)) =
+        (url.scheme(), url.host_str(), url.port_or_known_default())
+    else {
+        return Err("the built-in client speaks only plain HTTP".to_owned());
+    };
+    // A URL without even a `/` names only a node. Asking that for its root would give a 404, which
+    // means that the key is absent.
+    let names_only_a_node =
+        location.strip_prefix("http://").is_some_and(|rest| !rest.contains(['/', '?']));
+    let resource = if names_only_a_node { &base } else { &url };
+    let path = resource[Position::BeforePath..Position::AfterQuery].to_owned();
+    Ok(Redirect { path: Some(path), ..Redirect::to(&format!("{host}:{port}")) })
 }
 
 #[cfg(test)]
@@ -259,7 +345,7 @@ mod tests {
     use super::*;
     use crate::clients::loopback::{
         REFUSED, Reaction, TIMED_OUT, UNKNOWN, UNREADABLE, UNSENT, assert_prefixes, node, outcomes,
-        outcomes_at, replies_and_closes, replies_with, unused_address,
+        outcomes_at, recording_node, replies_and_closes, replies_with, unused_address,
     };
 
     const SETTINGS: &str =
@@ -275,8 +361,8 @@ mod tests {
             (response("200 OK", "7\n"), ["ok 7", "ok 1", "ok [1 2]"]),
             (response("204 No Content", ""), ["ok nil", "ok 1", "ok [1 2]"]),
             (response("202 Accepted", ""), UNKNOWN),
-            (response("302 Found", ""), UNKNOWN),
-            (response("303 See Other", ""), UNKNOWN),
+            (response("302 Found", ""), ["fail [:refused", "info [:no-", "info [:no-"]),
+            (response("303 See Other", ""), ["fail [:refused", "info [:no-", "info [:no-"]),
             (response("307 Temporary Redirect", ""), REFUSED),
             (response("404 Not Found", ""), ["ok nil", "fail [:refused", "fail [:refused"]),
             (response("408 Request Timeout", ""), UNKNOWN),
@@ -288,6 +374,8 @@ mod tests {
             (response("500 Internal Server Error", ""), UNKNOWN),
             (response("503 Service Unavailable", ""), UNKNOWN),
             (replies_with("hello\r\n\r\n"), UNREADABLE),
+            (response("200 OK", &"7".repeat(MAX_REPLY_BYTES + 1)), UNREADABLE),
+            (response(&format!("200 OK\r\na: {}", "b".repeat(MAX_REPLY_BYTES)), ""), UNREADABLE),
             (replies_and_closes("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n7"), UNKNOWN),
             (replies_and_closes("HTTP/1.0 200 OK\r\n\r\n7"), ["ok 7", "ok 1", "ok [1 2]"]),
             (
@@ -326,12 +414,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_client_follows_a_bounded_number_of_redirects() {
-        let redirect = |to: &str| {
-            replies_with(format!(
-                "HTTP/1.1 307 Temporary Redirect\r\nlocation: http://{to}/3\r\n\
-                 content-length: 0\r\n\r\n"
-            ))
-        };
+        let redirect = |to: &str| redirect(307, &format!("http://{to}/3"));
         let other = node(vec![response("200 OK", "7")]).await;
         assert_prefixes(
             &outcomes::<Http>(SETTINGS, &[redirect(&other)]).await,
@@ -341,15 +424,83 @@ mod tests {
         assert_prefixes(&outcomes::<Http>(SETTINGS, &[away]).await, UNSENT);
         // Each node redirects to the previous one.
         let mut nodes = vec![other];
-        for number in 0..4 {
+        for number in 0..11 {
             let next = node(vec![redirect(&nodes[number])]).await;
             nodes.push(next);
         }
         assert_prefixes(
-            &outcomes_at::<Http>(SETTINGS, &nodes[3]).await,
+            &outcomes_at::<Http>(SETTINGS, &nodes[10]).await,
             ["ok 7", "ok 1", "ok [1 2]"],
         );
-        assert_prefixes(&outcomes_at::<Http>(SETTINGS, &nodes[4]).await, REFUSED);
+        assert_prefixes(&outcomes_at::<Http>(SETTINGS, &nodes[11]).await, REFUSED);
+    }
+
+    #[test]
+    fn a_location_is_resolved_as_in_rfc_3986() {
+        // The first rows are from its section 5.4.
+        for (location, address, path) in [
+            ("g", "a:80", "/b/c/g"),
+            ("/g", "a:80", "/g"),
+            ("?y", "a:80", "/b/c/d;p?y"),
+            ("g?y#s", "a:80", "/b/c/g?y"),
+            ("../../../g", "a:80", "/g"),
+            ("//g", "g:80", "/"),
+            ("HTTP://[::1]:81/g%2Fh", "[::1]:81", "/g%2Fh"),
+            ("http://g:81", "g:81", "/b/c/d;p?q"),
+        ] {
+            let redirect = resolve("http://a/b/c/d;p?q", location).expect(location);
+            assert_eq!((&*redirect.address, redirect.path.as_deref()), (address, Some(path)));
+        }
+        for location in ["https://a/g", "file:///g", "http://["] {
+            assert!(resolve("http://a/b", location).is_err(), "{location}");
+        }
+    }
+
+    fn redirect(status: u16, location: &str) -> Reaction {
+        response(&format!("{status} Elsewhere\r\nlocation: {location}"), "")
+    }
+
+    #[tokio::test]
+    async fn a_redirect_changes_the_url_and_only_303_changes_the_method() {
+        let settings = "read = 'POST /kv/{key} all'\nwrite = 'PUT /kv/{key} {value}'";
+        for (status, read, is_write_repeated) in [
+            (301, "POST", true),
+            (302, "POST", false),
+            (303, "GET", false),
+            (307, "POST", true),
+            (308, "POST", true),
+        ] {
+            let (other, requests) =
+                recording_node(vec![redirect(307, "b?c"), response("200 OK", "7")]).await;
+            let first = redirect(status, &format!("http://{other}/blobs/a"));
+            let write = if is_write_repeated { "ok 1" } else { "info" };
+            assert_prefixes(&outcomes::<Http>(settings, &[first]).await, ["ok 7", write, "fail"]);
+            let mut expected = Vec::new();
+            for path in ["/blobs/a", "/blobs/b?c"] {
+                let head = format!("{path} HTTP/1.1\r\nhost: {other}\r\n");
+                let body = if read == "GET" { "\r\n" } else { "content-length: 3\r\n\r\nall" };
+                expected.push(format!("{read} {head}{body}"));
+                if is_write_repeated {
+                    expected.push(format!("PUT {head}content-length: 1\r\n\r\n1"));
+                }
+            }
+            let mut requests = requests.lock().expect("no panic").clone();
+            requests.sort();
+            expected.sort();
+            assert_eq!(requests, expected, "{status}");
+        }
+    }
+
+    #[tokio::test]
+    async fn credentials_follow_a_redirect_only_to_the_host_of_a_node() {
+        let settings = format!("{SETTINGS}\nheaders = {{ Authorization = 'Bearer a' }}");
+        let (other, requests) = recording_node(vec![response("200 OK", "7")]).await;
+        let stranger =
+            redirect(307, &format!("http://{}/", other.replace("127.0.0.1", "localhost")));
+        assert_prefixes(&outcomes::<Http>(&settings, &[stranger]).await, REFUSED);
+        assert!(requests.lock().expect("no panic").is_empty());
+        let same_host = redirect(307, &format!("http://{other}/"));
+        assert_prefixes(&outcomes::<Http>(&settings, &[same_host]).await, ["ok 7", "ok", "ok"]);
     }
 
     #[test]

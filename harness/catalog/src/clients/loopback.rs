@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use labrys_history::Value;
@@ -44,14 +45,24 @@ pub const TIMED_OUT: [&str; 3] = ["fail :timeout", "info :timeout", "info :timeo
 /// Starts a node and returns its address. On each connection, the node answers successive requests
 /// with `reactions`, in order. It then ignores further requests until the client disconnects.
 pub async fn node(reactions: Vec<Reaction>) -> String {
+    recording_node(reactions).await.0
+}
+
+/// The requests that a node has answered.
+pub type Requests = Arc<Mutex<Vec<String>>>;
+
+/// Like [`node`], and also returns its requests.
+pub async fn recording_node(reactions: Vec<Reaction>) -> (String, Requests) {
+    let requests = Requests::default();
+    let recorded = Arc::clone(&requests);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
     let address = listener.local_addr().expect("an address").to_string();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(react(stream, reactions.clone()));
+            tokio::spawn(react(stream, reactions.clone(), Arc::clone(&recorded)));
         }
     });
-    address
+    (address, requests)
 }
 
 /// Returns an address on which nothing listens.
@@ -60,12 +71,12 @@ pub async fn unused_address() -> String {
     listener.local_addr().expect("an address").to_string()
 }
 
-async fn react(mut stream: TcpStream, reactions: Vec<Reaction>) {
+async fn react(mut stream: TcpStream, reactions: Vec<Reaction>, requests: Requests) {
     let mut request = vec![0; 1 << 12];
     for Reaction(bytes, closes) in reactions {
-        if stream.read(&mut request).await.unwrap_or(0) == 0 {
-            return;
-        }
+        let Ok(length @ 1..) = stream.read(&mut request).await else { return };
+        let text = String::from_utf8_lossy(&request[..length]).into_owned();
+        requests.lock().expect("no panic").push(text);
         if stream.write_all(&bytes).await.is_err() || closes {
             return;
         }

@@ -18,7 +18,9 @@ use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use crate::clients::registers::{MAX_REPLY_BYTES, RegisterProtocol, Response, decode, tcp};
+use crate::clients::registers::{
+    MAX_REPLY_BYTES, Redirect, RegisterProtocol, Response, decode, tcp,
+};
 use crate::description::Variables;
 
 pub const NAME: &str = "redis";
@@ -159,7 +161,7 @@ fn classify_error(error: &str) -> Result<Response, String> {
     ];
     // `MOVED SLOT ADDRESS`
     if let ["MOVED", _, address] = error.split(' ').collect::<Vec<_>>()[..] {
-        return Ok(Response::Redirected(address.to_owned()));
+        return Ok(Response::Redirected(Redirect::to(address)));
     }
     if DEFINITE_ERRORS.iter().any(|code| error.starts_with(code)) {
         Ok(Response::Refused(error.to_owned()))

@@ -36,8 +36,11 @@ use crate::description::Variables;
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Maximum number of redirects that one operation follows. One normally reaches the leader. The
-/// limit allows for a change of leader, and ends a loop.
-const MAX_REDIRECTS: usize = 3;
+/// limit ends a loop, and is twice what RFC 9110 (15.4) says that a server may count on.
+const MAX_REDIRECTS: usize = 10;
+
+/// Maximum number of idle connections of a client. Redirects can name any number of addresses.
+const MAX_IDLE_CONNECTIONS: usize = 64;
 
 /// Maximum size of a reply that a client reads. Far more than a register needs, but a garbled
 /// length cannot exhaust the memory.
@@ -52,12 +55,30 @@ pub enum Response {
     Mismatch,
     /// The operation was rejected without effect, for this reason.
     Refused(String),
-    /// The operation was rejected without effect, and should be sent to this address.
-    Redirected(String),
+    /// The operation was rejected without effect, and should be sent elsewhere.
+    Redirected(Redirect),
     /// The reply makes no sense, for this reason. The outcome is unknown.
     Unreadable(String),
     /// The protocol or its settings do not support the operation.
     Unsupported,
+}
+
+/// Where a node has sent the client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Redirect {
+    /// The host and the port.
+    pub address: String,
+    /// The path and the query to ask for, in a protocol that has them.
+    pub path: Option<String>,
+    /// Whether the result is to be fetched from there, instead of sending the request again.
+    pub is_retrieval: bool,
+}
+
+impl Redirect {
+    /// Returns a redirect of the same request to another node.
+    pub fn to(address: &str) -> Redirect {
+        Redirect { address: address.to_owned(), path: None, is_retrieval: false }
+    }
 }
 
 /// A register protocol. Each node's clients share one instance, which is deserialized from the
@@ -106,6 +127,22 @@ pub trait RegisterProtocol: DeserializeOwned + Send + Sync + 'static {
         key: &str,
         op: &RegisterOp,
     ) -> Result<Response, String>;
+
+    /// Like [`RegisterProtocol::perform`], on a connection to the address of `redirect`.
+    async fn follow(
+        &self,
+        connection: &mut Self::Connection,
+        key: &str,
+        op: &RegisterOp,
+        _redirect: &Redirect,
+    ) -> Result<Response, String> {
+        self.perform(connection, key, op).await
+    }
+
+    /// Returns whether the requests have credentials, which only the hosts of the nodes may see.
+    fn has_credentials(&self) -> bool {
+        false
+    }
 
     /// Returns a source of the node's status; see [`Protocol::status`].
     fn status(_address: &str, _from: Option<IpAddr>) -> Option<Box<dyn StatusSource>> {
@@ -161,7 +198,9 @@ impl<P: RegisterProtocol> ClientFactory for Clients<P> {
     /// Clients connect lazily, so a connection error becomes a `fail` of the first operation.
     async fn open(&self, _process: u64, node: usize) -> Result<Box<dyn Client>, OpenError> {
         let (own, protocol) = self.nodes[node % self.nodes.len()].clone();
-        Ok(Box::new(RegisterClient { protocol, own, idle: BTreeMap::new(), last_address: None }))
+        let hosts = self.nodes.iter().map(|(address, _)| host_of(address)).collect();
+        let idle = BTreeMap::new();
+        Ok(Box::new(RegisterClient { protocol, own, hosts, idle, last_address: None }))
     }
 
     fn offers(&self, f: &str) -> bool {
@@ -173,6 +212,8 @@ struct RegisterClient<P: RegisterProtocol> {
     protocol: Arc<P>,
     /// The address of the client's node.
     own: String,
+    /// The hosts of all nodes.
+    hosts: Vec<String>,
     /// Idle connections by address. A connection is removed from this map while in use, so
     /// cancelling the operation drops and closes it.
     idle: BTreeMap<String, P::Connection>,
@@ -197,9 +238,9 @@ impl<P: RegisterProtocol> Client for RegisterClient<P> {
             }
             Ok(Ok(Response::Mismatch)) => return fail(Value::keyword(PRECONDITION_FAILED)),
             Ok(Ok(Response::Unsupported)) => return fail(Value::keyword("unsupported-operation")),
-            Ok(Ok(Response::Refused(why) | Response::Redirected(why))) => {
-                return fail(error("refused", &why));
-            }
+            Ok(Ok(
+                Response::Refused(why) | Response::Redirected(Redirect { address: why, .. }),
+            )) => return fail(error("refused", &why)),
             Ok(Ok(Response::Unreadable(why))) => error(UNREADABLE_REPLY, &why),
             Ok(Err(why)) => error(if is_sent { "no-answer" } else { "cannot-connect" }, &why),
             Err(_) => Value::keyword("timeout"),
@@ -221,22 +262,36 @@ impl<P: RegisterProtocol> RegisterClient<P> {
         is_sent: &mut bool,
     ) -> Result<Response, String> {
         let mut address = self.protocol.address(&self.own);
+        let mut redirect = None;
         for _ in 0..=MAX_REDIRECTS {
             self.last_address = Some(address.clone());
             let mut connection = self.connection(&address).await?;
             self.last_address = P::peer(&connection).or(self.last_address.take());
             *is_sent = true;
-            let response = self.protocol.perform(&mut connection, key, op).await?;
+            let response = match &redirect {
+                None => self.protocol.perform(&mut connection, key, op).await?,
+                Some(redirect) => self.protocol.follow(&mut connection, key, op, redirect).await?,
+            };
             if matches!(response, Response::Refused(_) | Response::Unreadable(_)) {
                 // Drop the connection, so that the next operation can find a new primary.
                 return Ok(response);
             }
+            if self.idle.len() == MAX_IDLE_CONNECTIONS {
+                self.idle.clear();
+            }
             self.idle.insert(address, connection);
-            address = match response {
-                Response::Redirected(other) => other,
-                response => return Ok(response),
-            };
+            let Response::Redirected(next) = response else { return Ok(response) };
             *is_sent = false;
+            address = next.address.clone();
+            // Going on without the credentials is no way out: some servers then answer that the key
+            // does not exist.
+            if self.protocol.has_credentials() && !self.hosts.contains(&host_of(&address)) {
+                return Ok(Response::Refused(format!(
+                    "redirected to {address}, but the client's credentials are only for the hosts \
+                     of the nodes. If that is a node, give its address in this form"
+                )));
+            }
+            redirect = Some(next);
         }
         Ok(Response::Refused(format!("redirected {MAX_REDIRECTS} times, and then to {address}")))
     }
@@ -249,6 +304,11 @@ impl<P: RegisterProtocol> RegisterClient<P> {
         }
         self.protocol.connect(address).await
     }
+}
+
+/// Returns the host of an address `HOST:PORT`, in lower case.
+fn host_of(address: &str) -> String {
+    address.rsplit_once(':').map_or(address, |(host, _)| host).to_ascii_lowercase()
 }
 
 pub(crate) async fn tcp(address: &str) -> Result<TcpStream, String> {
