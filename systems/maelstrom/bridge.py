@@ -3,11 +3,17 @@
 As in Maelstrom, messages between nodes may be delayed or lost, and are never duplicated.
 """
 import itertools, json, os, queue, socket, socketserver, subprocess, sys, threading
+from typing import NoReturn
 
-name, port, peers, system, command = sys.argv[1:]
-peers = dict(peer.split("=") for peer in peers.split(","))
+own, port, members, system, first_id, command = sys.argv[1:]
+members = dict(member.split("=") for member in members.split(","))
+# Labrys counts its nodes from n1, and Maelstrom's --node-count from n0.
+ids = {member: f"n{number}" for number, member in enumerate(members, int(first_id))}
+name, peers = ids[own], {ids[member]: address for member, address in members.items()}
 SERVICES = {"lin-kv", "seq-kv", "lww-kv", "lin-tso"}
 UNSUPPORTED = 78
+# Room for a snapshot of everything that a run writes.
+MAX_MESSAGE_BYTES = 16 << 20
 
 node = subprocess.Popen(
     command, shell=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={**os.environ, "EXAMPLE": f"{system}/example.py"}
@@ -15,10 +21,17 @@ node = subprocess.Popen(
 node_lock = threading.Lock()
 outboxes = {peer: queue.Queue(10_000) for peer in peers}
 clients, client_numbers = {}, itertools.count(1)
+message_numbers = itertools.count()
+initialized = threading.Event()
 
 
 def encode(message):
-    return json.dumps(message).encode() + b"\n"
+    return json.dumps({**message, "id": next(message_numbers)}).encode() + b"\n"
+
+
+def refuse(problem: str) -> NoReturn:
+    print(f"the node program {problem}", file=sys.stderr)
+    sys.exit(UNSUPPORTED)
 
 
 def deliver(line):
@@ -57,7 +70,9 @@ class Connection(socketserver.StreamRequestHandler):
             for line in self.rfile:
                 if not line.endswith(b"\n"):
                     break
-                message = {"src": client, **json.loads(line)}
+                message = {"src": client, "dest": name, **json.loads(line)}
+                if message["src"] == client:
+                    initialized.wait()
                 if message["dest"] == name:
                     deliver(encode(message))
                 else:
@@ -93,22 +108,29 @@ def route(line):
 socketserver.ThreadingTCPServer.allow_reuse_address = socketserver.ThreadingTCPServer.daemon_threads = True
 socketserver.ThreadingTCPServer.request_queue_size = 128
 server = socketserver.ThreadingTCPServer((peers[name], int(port)), Connection)
-deliver(encode({"src": "c0", "dest": name, "body": {"type": "init", "msg_id": 0, "node_id": name, "node_ids": list(peers)}}))
+deliver(encode({"src": "c0", "dest": name, "body": {"type": "init", "msg_id": 1, "node_id": name, "node_ids": list(peers)}}))
 threading.Thread(target=server.serve_forever, daemon=True).start()
 for peer in peers:
     threading.Thread(target=send_to, args=[peer], daemon=True).start()
 
-for line in filter(bytes.strip, node.stdout):
+for line in filter(bytes.strip, iter(lambda: node.stdout.readline(MAX_MESSAGE_BYTES + 1), b"")):
+    if len(line) > MAX_MESSAGE_BYTES:
+        refuse(f"printed a line of more than {MAX_MESSAGE_BYTES >> 20} MiB. End each message with a newline")
     try:
         message = json.loads(line)
         destination, kind = message["dest"], message["body"].get("type")
-    except (AttributeError, KeyError, TypeError, ValueError):
-        print(f"the node program printed {line!r}, which is not a message. Write logs to standard error", file=sys.stderr)
-        sys.exit(UNSUPPORTED)
+        home = home_of(destination)
+    except (AttributeError, KeyError, RecursionError, TypeError, ValueError):
+        refuse(f"printed {line[:200]!r}, which is not a message. Write logs to standard error")
     if destination in SERVICES:
-        print(f"the node program uses Maelstrom's service {destination}, which this bridge does not provide", file=sys.stderr)
-        sys.exit(UNSUPPORTED)
+        refuse(f"uses Maelstrom's service {destination}, which this bridge does not provide")
+    if home not in peers:
+        refuse(
+            f"sent a message to {destination[:200]}, but the nodes are {', '.join(peers)}. "
+            "Change --nodes, or number them from n1 with --option first-id=1"
+        )
     if kind == "init_ok":
+        initialized.set()
         open("initialized", "w").close()
     else:
         route(line)

@@ -508,6 +508,27 @@ fn a_node_program_for_maelstrom_is_tested_unchanged() {
     assert_eq!(validity("LOCAL_READS=1", "--time-limit 60s --fail-fast"), "invalid");
 }
 
+#[requires("python3")]
+#[test]
+fn a_node_program_for_maelstrom_gets_the_ids_that_maelstrom_gives() {
+    let with_primary = |primary: &str, options: &str| {
+        let directory = tempfile::tempdir().unwrap();
+        let example = include_str!("../../systems/maelstrom/example.py");
+        let program = directory.path().join("node.py");
+        let fixed = example.replace(r#"body["node_ids"][0]"#, &format!("{primary:?}"));
+        assert_ne!(fixed, example);
+        fs::write(&program, fixed).unwrap();
+        let arguments = format!(
+            "test --system maelstrom --swarm false --seed 4 --time-limit 1s --nemesis none \
+             --nodes 2 {options} --option"
+        );
+        let mut test = labrys(directory.path(), &arguments);
+        finish(test.arg(format!("node-program=python3 {}", program.display())))
+    };
+    with_primary("n0", "").expect_code(0);
+    with_primary("n2", "").expect_words(&["sent a message to n2", "--option first-id=1"]);
+}
+
 /// Collects the lines of code below a directory, without comments and files of tests.
 fn code(directory: &Path, lines: &mut Vec<(String, String)>) {
     for entry in fs::read_dir(directory).unwrap() {
