@@ -4,6 +4,9 @@ import labrys, pika
 
 parameters = pika.ConnectionParameters(sys.argv[1], int(sys.argv[2]), socket_timeout=1, stack_timeout=2, heartbeat=0)
 channel, declared = None, set()
+# RabbitMQ 4 drops a message that has been returned more than 20 times, as each dequeue that times out does. -1 would lift
+# the limit there, but makes RabbitMQ 3 drop a message on its first return.
+ARGUMENTS = {"x-queue-type": "quorum", "x-delivery-limit": 2**31 - 1}
 
 def time_out(*_):
     raise TimeoutError("no reply")
@@ -14,7 +17,7 @@ def prepare(queue):
         channel = pika.BlockingConnection(parameters).channel()
         channel.confirm_delivery()
     if queue not in declared:
-        channel.queue_declare(queue, durable=True, arguments={"x-queue-type": "quorum"})
+        channel.queue_declare(queue, durable=True, arguments=ARGUMENTS)
         declared.add(queue)
 
 def execute(op):
