@@ -1,4 +1,4 @@
-// The models of `cargo xtask bench check` in Go. To measure Porcupine, the benchmark changes only the import.
+// The models of `cargo xtask bench check` in Go. The program for its --porcupine has the same usage.
 //
 // Usage: PROGRAM MODEL FILE. Prints the CPU seconds of the check, including child processes, and exits with 0 for a valid history
 // and 1 for an invalid one.

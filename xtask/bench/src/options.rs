@@ -24,9 +24,9 @@ Each row runs in its own process. \"ms\" is the time of the check alone: the bes
     from the previous row: 1 is linear, 2 quadratic. A series stops at its first unknown verdict.
 
 The rows named \"own\" come last. They check models as a user would write them, without hints, in \
-    Rust, Go and Python. With --porcupine, the Go model also runs in Porcupine. Their times and \
-    their limit are CPU seconds. Rust and Go exclude reading the file; Python and the built-in \
-    model are a whole `labrys check`.
+    Rust, Go and Python. --porcupine adds a program of yours that checks them with Porcupine. \
+    Their times and their limit are CPU seconds. Rust and Go exclude reading the file; Python and \
+    the built-in model are a whole `labrys check`.
 
 An --against command gets the history as a file, and its time includes reading it. For a fair \
     ratio, `labrys check` runs on the same file. Exit codes 0, 1 and 2 mean valid, invalid and \
@@ -36,7 +36,7 @@ Examples:
   cargo xtask bench check --quick                             a few minutes
   cargo xtask bench check --targets                           only the performance targets
   cargo xtask bench check --only 'unique valid' --only 'five clients=40'
-  cargo xtask bench check --only own --porcupine ../porcupine
+  cargo xtask bench check --only own --porcupine ./porcupine-models
   cargo xtask bench check --only queue --against 'porcupine-check --model {model} {}'
   cargo xtask bench check --only transactions --against 'elle-cli --model {model} {}'
 
@@ -72,8 +72,9 @@ pub struct CheckOptions {
     /// The format of the files for --against: edn, jsonl
     #[arg(long, value_name = "FORMAT", default_value = "edn", value_parser = written_format)]
     pub against_format: Format,
-    /// A checkout of Porcupine, to measure beside the users' models
-    #[arg(long, value_name = "DIRECTORY")]
+    /// A program that checks the users' models with Porcupine. Its arguments and its output are
+    /// those of xtask/bench/models/main.go
+    #[arg(long, value_name = "PROGRAM")]
     pub porcupine: Option<PathBuf>,
     /// List the rows without measuring them
     #[arg(long)]

@@ -30,7 +30,6 @@ use models::{Line, Parse};
 const MODELS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/models");
 const GO_LIBRARY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../sdk/go");
 const GO_MODULE: &str = "github.com/labrys-rs/labrys/sdk/go";
-const PORCUPINE_MODULE: &str = "github.com/anishathalye/porcupine";
 /// A check that only waits is stopped after this multiple of the limit on its CPU time.
 const WALL_CLOCK_FACTOR: u32 = 20;
 
@@ -99,11 +98,10 @@ pub(crate) fn all(
     let session = Session {
         options,
         limit_seconds: options.time_limit().as_secs().max(1),
-        go: build_go(&directory.path().join("go"), GO_MODULE, Path::new(GO_LIBRARY))?,
+        go: build_go(&directory.path().join("go"))?,
         porcupine: match &options.porcupine {
-            Some(checkout) => {
-                build_go(&directory.path().join("porcupine"), PORCUPINE_MODULE, checkout)?
-            }
+            // It runs in another directory.
+            Some(program) => Some(porcupine_program(program)?),
             None => None,
         },
         directory: directory.path(),
@@ -118,17 +116,24 @@ pub(crate) fn all(
     Ok(measurements)
 }
 
-/// Builds `models/main.go` in `directory`, against the `module` whose source is in `library`.
-/// Returns `None` if Go is not installed.
-fn build_go(directory: &Path, module: &str, library: &Path) -> anyhow::Result<Option<PathBuf>> {
-    let library = library.canonicalize().with_context(|| library.display().to_string())?;
+/// Returns the absolute path of the argument of `--porcupine`.
+fn porcupine_program(path: &Path) -> anyhow::Result<PathBuf> {
+    ensure!(
+        path.is_file(),
+        "--porcupine {}: expected a program with the arguments and the output of {MODELS}/main.go",
+        path.display()
+    );
+    Ok(std::path::absolute(path)?)
+}
+
+/// Builds `models/main.go` in `directory`, against our Go library. Returns `None` if Go is not
+/// installed.
+fn build_go(directory: &Path) -> anyhow::Result<Option<PathBuf>> {
+    let library = Path::new(GO_LIBRARY).canonicalize().context(GO_LIBRARY)?;
     std::fs::create_dir(directory)?;
-    std::fs::write(
-        directory.join("main.go"),
-        include_str!("../../models/main.go").replace(GO_MODULE, module),
-    )?;
+    std::fs::write(directory.join("main.go"), include_str!("../../models/main.go"))?;
     let manifest = format!(
-        "module models\ngo 1.19\nrequire {module} v0.0.0\nreplace {module} => {library:?}\n"
+        "module models\ngo 1.19\nrequire {GO_MODULE} v0.0.0\nreplace {GO_MODULE} => {library:?}\n"
     );
     std::fs::write(directory.join("go.mod"), manifest)?;
     let output =
