@@ -1,6 +1,7 @@
 //! The part of etcd's v3 API that a node serves, and gRPC's health check.
 //!
-//! The messages are written out, so that the build needs no `protoc`. A request has all of etcd's
+//! Labrys's client of etcd uses these messages too.
+//! They are written out, so that the build needs no `protoc`. A request has all of etcd's
 //! fields, so that none is ignored unnoticed. Messages of the same shape share a type, and the
 //! cases of a `oneof` are optional fields.
 
@@ -396,6 +397,21 @@ pub struct SnapshotResponse {
     pub remaining_bytes: u64,
     #[prost(bytes = "bytes", tag = "3")]
     pub blob: Bytes,
+}
+
+/// A node does not serve this. Labrys sends it to etcd.
+#[derive(Clone, PartialEq, Message)]
+pub struct HashKvRequest {
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct HashKvResponse {
+    #[prost(uint32, tag = "2")]
+    pub hash: u32,
+    #[prost(int64, tag = "3")]
+    pub compact_revision: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]
