@@ -5,6 +5,7 @@
 //! - [`disk`]: the storage trait, with a real and a fault-injecting simulated implementation
 //! - [`wal`], [`database`], [`snapshots`]: the write-ahead log, the B+tree of the state, and its
 //!   checkpoints, on top of that trait
+//! - [`migrations`]: the formats of earlier versions, and their translation
 //! - [`machine`]: the replicated state machine: keys, transactions, leases, client sessions and
 //!   digests
 //! - [`server`]: [`server::Replica`], which joins the Raft core and the state machine without I/O,
@@ -31,6 +32,7 @@ pub mod exit;
 pub mod gateway;
 pub mod logging;
 pub mod machine;
+pub mod migrations;
 pub mod options;
 pub mod percolator;
 pub mod security;

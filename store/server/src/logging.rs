@@ -24,6 +24,7 @@
 //! - `invariant_broken`: a Raft invariant was violated; fatal unless a defect is enabled. Fields:
 //!   `node`, `what`, `fatal`.
 //! - `log_repaired`: a torn write at the end of the log was truncated. Fields: `file`, `offset`.
+//! - `migrating`: the data directory is from an earlier version, and is translated. Fields: `node`.
 //! - `snapshot_taken`, `snapshot_installed`: the node took a snapshot, or installed a received one.
 //!   Fields: `node`, `index`, `bytes`; `ms` if it was taken.
 //! - `snapshot_refused`: a received snapshot failed verification and is requested again. Fields:

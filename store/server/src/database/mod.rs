@@ -35,8 +35,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::disk::{Disk, StorageError};
-pub(crate) use pages::manifest_name;
 use pages::{Backend, Pages};
+pub(crate) use pages::{FORMAT_VERSION, manifest_name, version_of};
 pub(crate) use rows::Rows;
 pub(crate) use table::{Key, Table, id, number_key};
 pub(crate) use writer::Writer;
@@ -97,13 +97,14 @@ impl Database {
         Database::on(Pages::create(disk, name, defects)?)
     }
 
-    /// Opens a database, without reading its rows.
+    /// Opens a database of this format `version`, without reading its rows.
     pub(crate) fn open(
         disk: &SharedDisk,
         name: &str,
         defects: Defects,
+        version: u32,
     ) -> Result<Arc<Database>, StorageError> {
-        Database::on(Pages::open(disk, name, defects)?)
+        Database::on(Pages::open(disk, name, defects, version)?)
     }
 
     fn on(pages: Pages) -> Result<Arc<Database>, StorageError> {

@@ -26,7 +26,7 @@ const PAGE_BYTES: usize = 4096;
 const MAX_UNSYNCED_BYTES: usize = 8 * 1024 * 1024;
 const TEMPORARY: &str = "manifest.tmp";
 /// Of the manifest and of the rows.
-const VERSION: u32 = 6;
+pub(crate) const FORMAT_VERSION: u32 = 6;
 
 /// Stands for a page that has never been written. No content has this checksum.
 const UNWRITTEN: [u8; 4] = [0; 4];
@@ -37,7 +37,7 @@ fn checksum(bytes: &[u8]) -> [u8; 4] {
 
 /// On disk, it is in postcard, followed by its own checksum.
 #[derive(Serialize, Deserialize)]
-struct Manifest {
+pub(super) struct Manifest {
     version: u32,
     /// As of redb's last sync.
     header: Vec<u8>,
@@ -71,6 +71,22 @@ pub(crate) fn manifest_name(name: &str) -> String {
     format!("{name}.manifest")
 }
 
+/// Returns the format version of a database.
+pub(crate) fn version_of(disk: &SharedDisk, name: &str) -> Result<u32, StorageError> {
+    Ok(read_manifest(disk, &manifest_name(name))?.0)
+}
+
+/// Returns the version of a manifest, with which it begins in all versions, and its whole encoding.
+fn read_manifest(disk: &SharedDisk, file: &str) -> Result<(u32, Vec<u8>), StorageError> {
+    let bytes = lock(disk).read(file).map_err(cannot("read", file))?;
+    let Some((body, _)) = bytes.split_last_chunk().filter(|(body, sum)| checksum(body) == **sum)
+    else {
+        return Err(StorageError::damaged(file, "its checksum is wrong"));
+    };
+    let version = postcard::from_bytes(body).map_err(|error| StorageError::damaged(file, error))?;
+    Ok((version, body.to_vec()))
+}
+
 impl Pages {
     pub(super) fn create(
         disk: &SharedDisk,
@@ -78,7 +94,8 @@ impl Pages {
         defects: Defects,
     ) -> Result<Pages, StorageError> {
         lock(disk).create(name).map_err(cannot("create", name))?;
-        let manifest = Manifest { version: VERSION, header: Vec::new(), checksums: Vec::new() };
+        let manifest =
+            Manifest { version: FORMAT_VERSION, header: Vec::new(), checksums: Vec::new() };
         let pages = Pages::new(disk, name, manifest, defects)?;
         pages.sync_directory()?;
         Ok(pages)
@@ -88,23 +105,15 @@ impl Pages {
         disk: &SharedDisk,
         name: &str,
         defects: Defects,
+        version: u32,
     ) -> Result<Pages, StorageError> {
         let file = manifest_name(name);
-        let bytes = lock(disk).read(&file).map_err(cannot("read", &file))?;
-        let Some((body, _)) =
-            bytes.split_last_chunk().filter(|(body, sum)| checksum(body) == **sum)
-        else {
-            return Err(StorageError::damaged(&file, "its checksum is wrong"));
-        };
-        let manifest: Manifest =
-            postcard::from_bytes(body).map_err(|error| StorageError::damaged(&file, error))?;
-        if manifest.version != VERSION {
-            return Err(StorageError::OtherVersion {
-                file,
-                found: manifest.version,
-                supported: VERSION,
-            });
+        let (found, body) = read_manifest(disk, &file)?;
+        if found != version {
+            return Err(StorageError::other_version(&file, found, FORMAT_VERSION));
         }
+        let manifest: Manifest =
+            postcard::from_bytes(&body).map_err(|error| StorageError::damaged(&file, error))?;
         let pages = Pages::new(disk, name, manifest, defects)?;
         lock(&pages.writing).has_manifest = true;
         Ok(pages)

@@ -13,7 +13,7 @@ use labrys_raft::Snapshot;
 use super::Checkpoint;
 
 /// Four times the largest transaction. A row may repeat a key, or escape its bytes.
-pub(super) const MAX_ROW_BYTES: usize = 16 * 1024 * 1024;
+pub(crate) const MAX_ROW_BYTES: usize = 16 * 1024 * 1024;
 
 fn lengths(key: &[u8], value: &[u8]) -> [u8; 8] {
     (key.len() as u64 | (value.len() as u64) << 32).to_le_bytes()
@@ -28,7 +28,7 @@ pub(crate) fn write_row(sink: &mut dyn Write, key: &[u8], value: &[u8]) -> io::R
 }
 
 /// Takes a key and its value from the front of `bytes`, if they are complete.
-pub(super) fn take_row<'a>(bytes: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
+pub(crate) fn take_row<'a>(bytes: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
     let (key_length, rest) = bytes.split_first_chunk()?;
     let (value_length, rest) = rest.split_first_chunk()?;
     let (key, rest) = rest.split_at_checked(u32::from_le_bytes(*key_length) as usize)?;

@@ -57,3 +57,11 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_manifest_has_the_shape_of_its_version() {
+    let mut tracer = crate::migrations::tests::tracer();
+    tracer.trace_simple_type::<pages::Manifest>().unwrap();
+    tracer.trace_simple_type::<Snapshot>().unwrap();
+    crate::migrations::tests::assert_shape(tracer, &format!("pages-{FORMAT_VERSION}-manifest"));
+}

@@ -47,7 +47,10 @@ pub enum StorageError {
         "{file} belongs to node {found}, not to node {expected}: wrong --id or wrong --data-dir"
     )]
     OtherNode { file: String, found: NodeId, expected: NodeId },
-    #[error("{file} has format version {found}; this program reads version {supported}")]
+    #[error(
+        "{file} has format version {found}; this program reads version {supported}. {}",
+        advice(*found, *supported)
+    )]
     OtherVersion { file: String, found: u32, supported: u32 },
     #[error(
         "{file} is damaged: {detail}. Without it, the node lacks acknowledged entries. Remove \
@@ -57,6 +60,14 @@ pub enum StorageError {
     /// The first failure of a database, which all threads that use it report.
     #[error(transparent)]
     Database(Arc<StorageError>),
+}
+
+fn advice(found: u32, supported: u32) -> &'static str {
+    if found > supported {
+        "A newer labrys-store has written it, so use that one"
+    } else {
+        "It is too old to be migrated, so use the labrys-store that has written it"
+    }
 }
 
 fn is_full(error: &io::Error) -> bool {
@@ -89,6 +100,10 @@ pub(crate) fn cannot_sync(file: &str) -> impl Fn(io::Error) -> StorageError {
 }
 
 impl StorageError {
+    pub(crate) fn other_version(file: &str, found: u32, supported: u32) -> StorageError {
+        StorageError::OtherVersion { file: file.to_owned(), found, supported }
+    }
+
     /// Returns the error for corrupt state in `file`.
     pub fn damaged(file: &str, detail: impl ToString) -> StorageError {
         StorageError::Damaged { file: file.to_owned(), detail: detail.to_string() }

@@ -37,6 +37,7 @@ pub use command::{
     Body, Command, Commit, Condition, Isolation, LeaseId, LockToken, Operand, Operation,
     RangeQuery, ReadItem, Relation, Revision, SessionId, Stamped, Step, Transaction, WriteId,
 };
+pub(crate) use digest::with_digest;
 pub use keys::{Change, RevisionChanges};
 pub(crate) use outcome::RECORD_BYTES;
 pub use outcome::{
@@ -49,6 +50,7 @@ pub use snapshot::MachineSnapshot;
 pub use state::LocalContext;
 
 use crate::api::limits::MAX_TRANSACTION_BYTES;
+use crate::database::encode;
 use digest::Digests;
 use state::{LocalConfig, State};
 
@@ -131,12 +133,30 @@ impl Machine {
         );
         self.state.applied = entry.index;
         let revision = self.state.keys.revision();
-        let outcome = match &entry.payload {
-            Payload::Noop | Payload::Membership(_) => None,
-            Payload::Command(bytes) => self.state.apply(bytes, entry.index, &self.config),
+        let (outcome, carried) = match &entry.payload {
+            Payload::Noop | Payload::Membership(_) => (None, None),
+            Payload::Command(bytes) => match postcard::take_from_bytes(bytes) {
+                Ok((command, rest)) => {
+                    (self.state.apply(command, entry.index, &self.config), digest::carried(rest))
+                }
+                Err(_) => (Some(Outcome::Malformed), None),
+            },
         };
-        self.digests.add(entry, outcome.as_ref(), &self.state, revision);
+        let digest = carried
+            .unwrap_or_else(|| self.digests.next(entry, &encode(&outcome), &self.state, revision));
+        self.digests.push(digest);
         outcome
+    }
+
+    /// Returns the digest that the machine would have if `entry`, with this encoded `outcome`, had
+    /// led here from `before`.
+    pub(crate) fn digest_since(&self, before: &Machine, entry: &Entry, outcome: &[u8]) -> u64 {
+        before.digests.next(entry, outcome, &self.state, before.revision())
+    }
+
+    /// Returns a machine that keeps only its last digest, and so is cloned in O(1).
+    pub(crate) fn with_one_digest(self) -> Machine {
+        Machine { digests: Digests::new(self.state.applied, self.digests.last(), 1), ..self }
     }
 
     /// Returns whether all `conditions` hold in the latest state.

@@ -28,7 +28,7 @@ pub struct MachineSnapshot {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Head {
+pub(super) struct Head {
     digest: u64,
     time_ms: u64,
     keys: Summary,

@@ -63,13 +63,10 @@ impl State {
     /// Applies the command at `index`. Returns `None` for a tick.
     pub(super) fn apply(
         &mut self,
-        bytes: &[u8],
+        Stamped { time_ms, body }: Stamped,
         index: LogIndex,
         config: &LocalConfig,
     ) -> Option<Outcome> {
-        let Ok(Stamped { time_ms, body }) = postcard::from_bytes(bytes) else {
-            return Some(Outcome::Malformed);
-        };
         self.time_ms = self.time_ms.max(time_ms);
         let deferred = std::mem::take(&mut self.deferred);
         self.expire_leases(config);

@@ -25,6 +25,7 @@ use crate::database::{Rows, Table, id, successor};
 /// A change of a shard.
 #[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename = "ShardCommand")]
 pub enum Command {
     /// Locks all keys of `writes` and stages their values, or does nothing if any of them has
     /// changed since `snapshot`.
@@ -133,7 +134,7 @@ fn data_bytes(key: &Bytes, value: Option<&Bytes>) -> u64 {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Version {
+pub(crate) struct Version {
     txn: Timestamp,
     value: Option<Bytes>,
 }

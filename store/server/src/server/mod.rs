@@ -31,4 +31,6 @@ pub use replica::{
     Applier, ApplyJob, ClientRequest, Replica, ReplicaInput, ReplicaOutput, SnapshotEvent,
     SnapshotJob, SnapshotPolicy,
 };
+#[cfg(test)]
+pub(crate) use run::restore_or_migrate;
 pub use run::{Fatal, Restored, Server, ServerOptions, StartError, create_from_backup, restore};

@@ -13,9 +13,13 @@ use crc32c::{Crc32cReader, Crc32cWriter};
 use labrys_raft::{LogIndex, Membership, SnapshotPoint, Term};
 
 use super::SnapshotStore;
+use crate::disk::StorageError;
 use crate::machine::MachineSnapshot;
+use crate::migrations;
 
-const MAGIC: [u8; 8] = *b"LbrysBk3";
+/// The format version. The last byte of the magic number is `b'0'` plus this.
+pub(crate) const FORMAT_VERSION: u8 = 3;
+const MAGIC: [u8; 8] = [b'L', b'b', b'r', b'y', b's', b'B', b'k', b'0' + FORMAT_VERSION];
 const CHUNK_BYTES: u64 = 1024 * 1024;
 /// The header and the checksum.
 const FRAME_BYTES: u64 = 28;
@@ -72,7 +76,7 @@ impl Backup {
 }
 
 /// Stores a backup as the first snapshot of a new cluster, and returns its checksum. Fails if the
-/// backup is damaged or truncated.
+/// backup is damaged, truncated, or from a newer version.
 pub fn restore(
     source: impl Read,
     store: &mut SnapshotStore,
@@ -81,15 +85,27 @@ pub fn restore(
     let mut source = Crc32cReader::new(BufReader::new(source));
     let mut header = [[0; 8]; 3];
     source.read_exact(header.as_flattened_mut())?;
-    let [MAGIC, applied, state_bytes] = header else {
+    let [magic, applied, state_bytes] = header;
+    let Some(&[digit @ b'0'..=u8::MAX]) = magic.strip_prefix(&MAGIC[..7]) else {
         return Err(io::Error::other("it is not a backup of labrys-store"));
     };
+    let version = u32::from(digit - b'0');
+    let mut old_rows = migrations::of_backup(version);
+    if magic != MAGIC && old_rows.is_none() {
+        let other = StorageError::other_version("it", version, FORMAT_VERSION.into());
+        return Err(io::Error::other(other));
+    }
     let applied = LogIndex(u64::from_le_bytes(applied));
     let state_bytes = u64::from_le_bytes(state_bytes);
     let mut writer = store.new_database().map_err(io::Error::other)?;
+    let mut imported_bytes = 0;
     for start in (0..state_bytes).step_by(CHUNK_BYTES as usize) {
         let mut chunk = vec![0; (state_bytes - start).min(CHUNK_BYTES) as usize];
         source.read_exact(&mut chunk)?;
+        if let Some(old_rows) = &mut old_rows {
+            chunk = old_rows.translate(&chunk);
+        }
+        imported_bytes += chunk.len() as u64;
         writer.import(&chunk).map_err(io::Error::other)?;
     }
     io::copy(&mut (&mut source).take(padding_bytes(state_bytes)), &mut io::sink())?;
@@ -100,7 +116,8 @@ pub fn restore(
         return Err(io::Error::other("its checksum is wrong"));
     }
     let point = SnapshotPoint { index: applied.max(LogIndex(1)), term: Term(1), membership };
-    if writer.snapshot(point.clone()).length_bytes != state_bytes {
+    let is_complete = old_rows.is_none_or(|old_rows| old_rows.is_complete());
+    if !is_complete || writer.snapshot(point.clone()).length_bytes != imported_bytes {
         return Err(io::Error::other("its rows are malformed"));
     }
     store.finish_import(writer, point).map_err(io::Error::other)?;

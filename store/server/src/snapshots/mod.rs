@@ -8,20 +8,38 @@ pub mod backup;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use labrys_raft::{Defects, LogIndex, NodeId, Snapshot, SnapshotPoint};
 
 use crate::database::stream::Cursor;
-use crate::database::{Checkpoint, Database, SharedDisk, Writer, catch_failure, manifest_name};
+use crate::database::{
+    Checkpoint, Database, FORMAT_VERSION, SharedDisk, Writer, catch_failure, manifest_name,
+};
 use crate::disk::{Disk, StorageError, cannot};
 use crate::lock;
 use crate::machine::{Machine, MachineOptions, MachineSnapshot};
 
-fn database_name(number: u64) -> String {
+pub(crate) fn database_name(number: u64) -> String {
     format!("state-{number}.redb")
+}
+
+/// Returns the numbers of the databases that have a file among `names`.
+pub(crate) fn database_numbers(names: &[String]) -> BTreeSet<u64> {
+    let number = |name: &String| name.strip_prefix("state-")?.split_once('.')?.0.parse().ok();
+    names.iter().filter_map(number).collect()
+}
+
+pub(crate) fn remove_database(disk: &SharedDisk, number: u64) -> Result<(), StorageError> {
+    let mut disk = lock(disk);
+    let name = database_name(number);
+    let failed = cannot("remove", &name);
+    // A manifest without its pages would look like damage.
+    disk.remove(&manifest_name(&name)).map_err(failed)?;
+    disk.sync_directory().map_err(failed)?;
+    disk.remove(&name).map_err(failed)
 }
 
 /// The snapshots of a node.
@@ -66,9 +84,7 @@ impl SnapshotStore {
         defects: Defects,
     ) -> Result<SnapshotStore, StorageError> {
         let names = disk.list().map_err(cannot("list", "the data directory"))?;
-        let numbers = names
-            .iter()
-            .filter_map(|name| name.strip_prefix("state-")?.split_once('.')?.0.parse().ok());
+        let numbers = database_numbers(&names).into_iter();
         let databases: BTreeMap<u64, _> = numbers.map(|number| (number, Weak::new())).collect();
         let disk = Arc::new(Mutex::new(disk));
         let mut store = SnapshotStore {
@@ -82,7 +98,7 @@ impl SnapshotStore {
         for number in databases.into_keys() {
             let name = database_name(number);
             if names.contains(&manifest_name(&name)) {
-                let database = Database::open(&store.disk, &name, defects)?;
+                let database = Database::open(&store.disk, &name, defects, FORMAT_VERSION)?;
                 store.databases.insert(number, Arc::downgrade(&database));
                 store.keep(database.checkpoint()?);
             }
@@ -205,13 +221,7 @@ impl SnapshotStore {
             self.databases.iter().find(|(_, database)| database.strong_count() == 0)
         {
             self.databases.remove(&number);
-            let mut disk = lock(&self.disk);
-            let name = database_name(number);
-            let failed = cannot("remove", &name);
-            // A manifest without its pages would look like damage.
-            disk.remove(&manifest_name(&name)).map_err(failed)?;
-            disk.sync_directory().map_err(failed)?;
-            disk.remove(&name).map_err(failed)?;
+            remove_database(&self.disk, number)?;
         }
         Ok(())
     }

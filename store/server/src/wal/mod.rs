@@ -38,9 +38,10 @@ mod tests;
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
-use labrys_raft::{Defect, Defects, HardState, LogIndex, NodeId, PersistBatch, Recovered};
+use labrys_raft::{Defect, Defects, Entry, HardState, LogIndex, NodeId, PersistBatch, Recovered};
 
 pub use recovery::Repair;
+pub(crate) use recovery::{RecoveredLog, recover, versions};
 
 use crate::disk::{Disk, StorageError, cannot, cannot_sync};
 use frame::FramePayload;
@@ -113,6 +114,28 @@ pub fn segment_name(segment: u64, next_index: LogIndex) -> String {
     format!("wal-{segment:010}-{:020}.log", next_index.0)
 }
 
+/// Returns a whole segment that can be the first of a log. `entries` begin at `next_index`.
+pub(crate) fn encode_segment(
+    node: NodeId,
+    segment: u64,
+    next_index: LogIndex,
+    hard_state: HardState,
+    entries: &[Entry],
+) -> Result<Vec<u8>, StorageError> {
+    let version = FORMAT_VERSION;
+    let header = FramePayload::Segment { version, node, segment, next_index, hard_state };
+    let batches = entries.iter().map(|entry| vec![entry.clone()]);
+    // The empty frame comes last, so that damage to an entry is never taken for a torn write.
+    let changes = batches.chain([Vec::new()]).map(|entries| {
+        FramePayload::Changes(vec![PersistBatch { entries, ..PersistBatch::default() }].into())
+    });
+    let mut bytes = Vec::new();
+    for (number, payload) in (1..).zip([header].into_iter().chain(changes)) {
+        bytes.extend(frame::encode(number, &payload, Vec::new())?);
+    }
+    Ok(bytes)
+}
+
 /// How the file that names the newest segment begins.
 const NEWEST: &str = "newest-segment-";
 
@@ -124,7 +147,7 @@ impl Wal {
         node: NodeId,
         options: WalOptions,
     ) -> Result<Opened, StorageError> {
-        let mut found = recovery::recover(disk.as_mut(), node, options.defects)?;
+        let mut found = recover(disk.as_mut(), node, options.defects, FORMAT_VERSION)?;
         let segment = found.segments.pop_back();
         let is_new = segment.is_none();
         if is_new && options.must_exist {

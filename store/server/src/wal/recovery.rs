@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 use labrys_raft::{Defect, Defects, Entry, HardState, LogIndex, NodeId, PersistBatch};
 
 use super::frame::{self, FramePayload};
-use super::{FORMAT_VERSION, NEWEST, Segment};
+use super::{NEWEST, Segment};
 use crate::disk::{Disk, StorageError, cannot, cannot_sync};
 
 /// A repair made during recovery: an invalid frame at the end of the log was cut off.
@@ -35,19 +35,27 @@ pub struct Repair {
 
 /// The recovered log. If `segments` is empty, the caller must create the first one.
 #[derive(Default)]
-pub(super) struct RecoveredLog {
+pub(crate) struct RecoveredLog {
     pub hard_state: HardState,
     /// Consecutive entries. They start above index 1 if the log was compacted or reset by a
     /// snapshot.
     pub entries: Vec<Entry>,
     pub repair: Option<Repair>,
-    pub segments: VecDeque<Segment>,
+    pub(super) segments: VecDeque<Segment>,
     pub next_frame: u64,
     pub next_index: LogIndex,
 }
 
+impl RecoveredLog {
+    /// Returns the number of the last segment; 0 if there is none.
+    pub(crate) fn last_segment(&self) -> u64 {
+        self.segments.back().map_or(0, |segment| segment.number)
+    }
+}
+
 struct Reader {
     node: NodeId,
+    version: u32,
     defects: Defects,
     log: RecoveredLog,
     /// Whether a segment header has been read.
@@ -56,15 +64,16 @@ struct Reader {
     newest: u64,
 }
 
-/// Reads all segments in order.
-pub(super) fn recover(
+/// Reads all segments in order. They must have this format `version`.
+pub(crate) fn recover(
     disk: &mut dyn Disk,
     node: NodeId,
     defects: Defects,
+    version: u32,
 ) -> Result<RecoveredLog, StorageError> {
     let (segments, newest) = segments(disk)?;
     let log = RecoveredLog { next_frame: 1, next_index: LogIndex(1), ..RecoveredLog::default() };
-    let mut reader = Reader { node, defects, log, has_begun: false, newest };
+    let mut reader = Reader { node, version, defects, log, has_begun: false, newest };
     let last = segments.last().map(|segment| segment.number);
     for segment in segments {
         if reader.log.repair.is_some() {
@@ -77,6 +86,23 @@ pub(super) fn recover(
     }
     make_durable(disk, reader.log.segments.back())?;
     Ok(reader.log)
+}
+
+/// Returns the name of each segment in order, with its format version if its header is intact.
+pub(crate) fn versions(disk: &dyn Disk) -> Result<Vec<(String, Option<u32>)>, StorageError> {
+    let with_version = |Segment { name, .. }| {
+        let bytes = disk.read(&name).map_err(cannot("read", &name))?;
+        let header = frame::decode(&bytes, Defects::NONE).ok();
+        Ok((name, header.and_then(|header| version_in(header.payload))))
+    };
+    segments(disk)?.0.into_iter().map(with_version).collect()
+}
+
+/// Returns the version in a segment's header, or `None` for another frame. Only this start of the
+/// header is the same in all versions.
+fn version_in(payload: &[u8]) -> Option<u32> {
+    let (variant, version): (u32, u32) = postcard::from_bytes(payload).ok()?;
+    (variant == 0).then_some(version)
 }
 
 /// Temporary name for the rewritten last segment.
@@ -207,18 +233,14 @@ impl Reader {
             )));
         }
         self.log.next_frame = found.number + 1;
+        if let Some(version) = version_in(found.payload).filter(|found| *found != self.version) {
+            return Err(StorageError::other_version(&segment.name, version, super::FORMAT_VERSION));
+        }
         let payload = match postcard::from_bytes::<FramePayload>(found.payload) {
             Ok(payload) => payload,
             Err(error) => return Ok(Some(format!("the record cannot be decoded: {error}"))),
         };
         match payload {
-            FramePayload::Segment { version, .. } if version != FORMAT_VERSION => {
-                Err(StorageError::OtherVersion {
-                    file: segment.name.clone(),
-                    found: version,
-                    supported: FORMAT_VERSION,
-                })
-            }
             FramePayload::Segment { node, .. } if node != self.node => {
                 Err(StorageError::OtherNode {
                     file: segment.name.clone(),

@@ -485,3 +485,11 @@ fn rotated_log_is_compacted_one_segment_at_a_time_and_reopens() {
     let opened = open(&disk);
     assert_eq!((opened.wal.bytes(), opened.recovered.entries), (bytes, vec![entry(7, 1, 10)]));
 }
+
+#[test]
+fn the_frames_have_the_shape_of_their_version() {
+    let mut tracer = crate::migrations::tests::tracer();
+    tracer.trace_simple_type::<labrys_raft::Payload>().unwrap();
+    tracer.trace_simple_type::<frame::FramePayload<'_>>().unwrap();
+    crate::migrations::tests::assert_shape(tracer, &format!("log-{FORMAT_VERSION}-frames"));
+}

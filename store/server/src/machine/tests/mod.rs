@@ -1,6 +1,7 @@
 //! Tests of the state machine.
 
 mod defects;
+mod formats;
 pub(crate) mod properties;
 mod reference;
 mod sessions;

@@ -46,11 +46,12 @@ use crate::api::limits::MAX_MESSAGE_BYTES;
 use crate::api::node_server::NodeServer;
 use crate::client::transport::{Remote, chain};
 use crate::database::catch_failure;
-use crate::disk::RealDisk;
+use crate::disk::{Disk, RealDisk};
 
 pub use errors::{Fatal, StartError};
 pub use from_backup::create_from_backup;
 pub use options::ServerOptions;
+pub(crate) use restore::restore_or_migrate;
 pub use restore::{Restored, restore};
 
 /// How long in-flight calls may take to finish during shutdown.
@@ -92,18 +93,17 @@ impl Server {
         let security = &options.security;
         options.peers.values().try_for_each(|address| Remote::new(address, security).map(drop))?;
         let initial_members = if options.join { BTreeMap::new() } else { options.peers.clone() };
-        let OpenedDirectory { disk: real_disk, mut identity, lock } =
+        let OpenedDirectory { mut identity, lock, .. } =
             data_dir::open(&options.data_dir, id, &initial_members, options.cluster_id)?;
         let mut options = options.clone();
         options.set_initial_members(&identity.members);
-        let snapshot_disk =
-            RealDisk::open(&options.data_dir).map_err(system("open the data directory"))?;
-        let Restored { wal, replica, applier, store, entries } = restore(
-            Box::new(real_disk.with_failpoints(failpoints.clone())),
-            Box::new(snapshot_disk.with_failpoints(failpoints.clone())),
-            &options,
-            identity.has_log,
-        )?;
+        let open_disk = || -> Result<Box<dyn Disk>, StartError> {
+            let disk =
+                RealDisk::open(&options.data_dir).map_err(system("open the data directory"))?;
+            Ok(Box::new(disk.with_failpoints(failpoints.clone())))
+        };
+        let Restored { wal, replica, applier, store, entries } =
+            restore_or_migrate(&open_disk, &options, identity.has_log)?;
         identity.note_log(&options.data_dir)?;
         if !identity.has_initial_members(&initial_members) {
             check_members(&identity, &replica, &initial_members)?;

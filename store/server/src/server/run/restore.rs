@@ -5,6 +5,7 @@ use tracing::warn;
 use super::{ServerOptions, StartError};
 use crate::disk::{Disk, StorageError};
 use crate::machine::Machine;
+use crate::migrations;
 use crate::server::replica::{Applier, Replica};
 use crate::snapshots::SnapshotStore;
 use crate::wal::{Repair, Wal, WalOptions};
@@ -21,6 +22,22 @@ pub struct Restored {
     pub store: SnapshotStore,
     /// Number of recovered log entries.
     pub entries: usize,
+}
+
+/// Like [`restore`], but migrates a directory of an earlier version. `open_disk` opens it.
+pub(crate) fn restore_or_migrate(
+    open_disk: &dyn Fn() -> Result<Box<dyn Disk>, StartError>,
+    options: &ServerOptions,
+    has_log: bool,
+) -> Result<Restored, StartError> {
+    let attempt = || restore(open_disk()?, open_disk()?, options, has_log);
+    match attempt() {
+        Err(StartError::Storage(error)) if migrations::is_needed_after(&error) => {
+            migrations::migrate(open_disk()?, options.raft.id, options.machine)?;
+            attempt()
+        }
+        result => result,
+    }
 }
 
 /// Recovers the log and the newest snapshot, and builds a replica from them. Both disks must refer
