@@ -63,6 +63,10 @@ fn check_refused(error: &ReadError, format: Option<Format>, text: &[u8]) {
             assert!(location.column >= 1 && has_column, "{location}");
         }
         ReadError::UnknownFormat { .. } => assert_eq!(format, None),
+        // These concern the whole file, and have no position.
+        ReadError::NewerVersion { .. }
+        | ReadError::SeveralParts { .. }
+        | ReadError::UnmatchedParts { .. } => {}
         ReadError::Io { .. } | ReadError::TooLarge { .. } => {
             panic!("impossible when reading from memory without a limit: {error}")
         }
