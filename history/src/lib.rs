@@ -31,6 +31,7 @@ mod items;
 mod json;
 mod keys;
 mod marks;
+mod migration;
 mod names;
 mod normalize;
 mod notation;

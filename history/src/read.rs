@@ -147,7 +147,10 @@ impl Input {
             return Err(ReadError::UnknownFields { location: self.location(offset), fields });
         }
         let order_by = order_by.map_err(|error| self.refused(error))?;
-        let Reader { raw, mut source, warnings, .. } = reader;
+        let Reader { mut raw, mut source, warnings, .. } = reader;
+        if version < 2 {
+            crate::migration::to_version_2(&mut raw.events);
+        }
         for cell in &mut source.open_cells {
             let events = raw.events.iter().zip(&raw.origins);
             let of_row = events.filter(|(_, origin)| origin.offset == cell.row);

@@ -44,6 +44,7 @@ mod services;
 mod shell;
 mod simulator;
 mod ssh;
+mod stored;
 mod story;
 mod suites;
 mod supervised;

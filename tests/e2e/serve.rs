@@ -27,7 +27,7 @@ fn simulate_valid(directory: &Path) -> PathBuf {
 }
 
 /// Starts the server and returns its address.
-fn serve(directory: &Path) -> (Process, String) {
+pub fn serve(directory: &Path) -> (Process, String) {
     let mut server =
         Process(labrys(directory, "serve --port 0").stdout(Stdio::piped()).spawn().unwrap());
     let url = BufReader::new(server.0.stdout.take().unwrap()).lines().next().unwrap().unwrap();
@@ -35,7 +35,7 @@ fn serve(directory: &Path) -> (Process, String) {
 }
 
 /// Sends a request without normalizing its path. Returns the status and the body.
-fn request(address: &str, line: &str, host: &str) -> (u16, Vec<u8>) {
+pub fn request(address: &str, line: &str, host: &str) -> (u16, Vec<u8>) {
     let mut stream = TcpStream::connect(address).unwrap();
     let mut response = Vec::new();
     write!(stream, "{line} HTTP/1.0\r\nHost: {host}\r\n\r\n").unwrap();

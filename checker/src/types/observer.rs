@@ -148,9 +148,6 @@ pub enum Observation {
     NotTested(String),
     /// The result of a check that is possible only during the run, e.g. by an oracle of the
     /// simulator. [`RecordedCheck`](crate::invariants::RecordedCheck) puts it into the verdict.
-    // Unknown events are ignored, so without the alias an older invalid history could be called
-    // valid.
-    #[serde(alias = "finding")]
     CheckResult {
         check: String,
         #[serde(flatten)]

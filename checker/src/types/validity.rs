@@ -131,7 +131,7 @@ pub enum UnknownKind {
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Fields {
     validity: Name,
-    /// The kind of an unknown result. Absent for the others.
+    /// The kind of an unknown result, by default `incomplete`. Absent for the others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     unknown_kind: Option<UnknownKind>,
 }
@@ -164,7 +164,6 @@ impl From<Fields> for Validity {
     fn from(fields: Fields) -> Validity {
         match fields.validity {
             Name::Valid => Validity::Valid,
-            // Runs that were recorded before there were kinds have none.
             Name::Unknown => {
                 Validity::Unknown(fields.unknown_kind.unwrap_or(UnknownKind::Incomplete))
             }

@@ -1,0 +1,103 @@
+#!/usr/bin/env bash
+# write.sh ARCHIVE: writes a sample of everything that the `labrys` on PATH stores, apart from the
+# reference store's data. tests/e2e/stored.rs opens it. See "Change a stored format" in CONTRIBUTING.md.
+set -euo pipefail
+archive=$(realpath "$1")
+[ ! -e "$archive" ] || { echo "$archive exists, and a sample is never edited" >&2; exit 1; }
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+cd "$work"
+
+# Runs Labrys, which must end with the exit code in the first argument.
+expect() {
+    local code=0
+    labrys "${@:2}" > log 2>&1 || code=$?
+    [ "$code" = "$1" ] || { cat log; echo "exit code $code of: labrys ${*:2}"; exit 1; } >&2
+}
+
+# The server is the only program that the description names, so a series resumes on any machine.
+mkdir db
+cat > db/server.py <<'END'
+#!/usr/bin/env python3
+"""Keeps each key in a file. With the option `forgets`, a restart loses them."""
+import os, socket, sys
+address, data, forgets = sys.argv[1:]
+os.chdir(data)
+if forgets == "true":
+    for name in os.listdir():
+        os.remove(name)
+server = socket.create_server((address, 8080))
+while True:
+    with server.accept()[0] as link, link.makefile("rb") as request:
+        words = request.readline().split()
+        length = 0
+        while (line := request.readline().lower()).strip():
+            if line.startswith(b"content-length:"):
+                length = int(line[15:])
+        if not words:
+            continue
+        key = b"key" + words[1][1:]
+        if words[0] == b"PUT":
+            with open("new", "wb") as file:
+                file.write(request.read(length))
+            os.rename("new", key)
+        body = open(key, "rb").read() if os.path.exists(key) else b"null"
+        head = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n" % len(body)
+        link.sendall(head + body)
+END
+chmod +x db/server.py
+cat > db/system.toml <<'END'
+port = 8080
+start = ["{system}/server.py", "{address}", "{data}", "{forgets}"]
+options.forgets = { help = "Lose everything at a restart", default = "false" }
+client.http = { read = "GET /{key}", write = "PUT /{key} {value}" }
+defaults.nodes = 1
+END
+cat > kill.toml <<'END'
+system = "db"
+testbed = "sim"
+time-limit = "2s"
+rate = 20.0
+concurrency = "2"
+unique-values = true
+faults = [{ at-ms = 1000, duration-ms = 100, kind = "kill", target = "n1" }]
+END
+
+# Runs.
+expect 0 sim kill.toml --seed 1 --name valid
+expect 0 test kill.toml --testbed netns --seed 1 --name real
+expect 1 sim kill.toml --seed 1 --name invalid --option forgets=true
+expect 0 shrink labrys-runs/latest
+expect 2 sim --seed 1 --name undecided --time-limit 1s -- sleep 100000
+# Some seeds of default runs have episodes.
+for seed in 1 2; do
+    expect 0 sim --system db --seed $seed --name default --time-limit 20s --rate 3 --concurrency 2
+done
+
+# A gate in two shards. One campaign has a violation with a waiver.
+cat > gate.toml <<'END'
+test-count = 2
+repetitions = 0
+real-every = 0
+campaigns = { good = "kill.toml", forgets = "forgets.toml" }
+END
+{ echo 'option = ["forgets=true"]'; cat kill.toml; } > forgets.toml
+cat > waivers.toml <<'END'
+["forgets/linearizable/vanished-object"]
+since = 2027-01-01
+ticket = "https://example.org/1"
+expires = 2999-01-01
+END
+for shard in 1 2; do
+    expect 0 gate gate.toml --seed 1 --shard $shard/2 --out shard-$shard
+done
+
+# A series that is killed after its first run.
+labrys sim kill.toml --seed 1 --test-count 3 --jobs 1 --out series > log 2>&1 &
+until grep -qs ended series/.*.jsonl; do sleep 0.02; done
+kill -KILL $!
+wait || true
+
+rm log
+find . \( -name index.html -o -name '*.svg' -o -name programs.tar \) -delete
+tar --create --gzip --owner=0 --group=0 --file "$archive" .
