@@ -48,8 +48,8 @@ pub use inject::{
     BadRunTag, ClientError, Engine, Entry, Journal, JournalError, JournalState, MemoryLimitRecord,
     NemesisClient, OTHER_VERSION, Programs, Resolver, RuleKind, RunTag, ServeConfig, SharedEngine,
     View, daemon_hit_at_message, find_firewall, firewall_traces, heal, ignore_terminal_signals,
-    may_have_run_out_of_memory, memory_limits_file, read_journal, remove_control_groups, resolve,
-    serve, start_high_priority_session,
+    journal_schema, may_have_run_out_of_memory, memory_limits_file, read_journal,
+    remove_control_groups, resolve, serve, start_high_priority_session,
 };
 pub use packets::{MAX_BACKLOG_MS, grown_delay_ms, hold_packets};
 pub use poll::Timeouts;

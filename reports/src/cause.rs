@@ -19,7 +19,7 @@ const MIN_VIOLATIONS: u64 = 5;
 const PLOT_HEIGHT_PX: u32 = 240;
 
 /// The cause of a violation.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Cause {
     /// The violation, as a sentence.
     pub violation: String,
@@ -41,7 +41,9 @@ pub struct Cause {
 }
 
 /// How often continuations have failed in the same way.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[allow(missing_docs, reason = "the field names are self-explanatory")]
 pub struct Rate {
     pub failed: u64,
@@ -67,7 +69,7 @@ impl std::fmt::Display for Rate {
 }
 
 /// A fault, and the continuations from just before it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Suspect {
     /// The fault, as a phrase.
     pub what: String,

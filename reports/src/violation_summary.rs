@@ -9,7 +9,7 @@ const NEEDS_CLOCK_STEP: &str = "needs a clock step: it does not show if the same
 
 /// The violations of a run that look like the same known bug, or else that are
 /// [alike](labrys_checker::violation::ViolationId::is_alike).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct ViolationSummary {
     /// The name of the known bug, or else the checker and which crash or invariant it is. It is the

@@ -137,7 +137,7 @@ pub struct Cost {
 
 /// The loops in which a standalone command computes for a long time without a system call, while
 /// another of its threads is runnable or waits for a timeout.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct BusyLoop {
     /// The address of one instruction in each loop.
     pub addresses: Vec<u64>,
@@ -146,7 +146,7 @@ pub struct BusyLoop {
 }
 
 /// A delay injected into a thread between two scheduling points.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Stall {
     /// Where it happens.
     pub site: Site,
@@ -157,7 +157,7 @@ pub struct Stall {
 }
 
 /// Where a thread can [`Stall`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[allow(missing_docs, reason = "the variants document their fields")]
 pub enum Site {
     /// Before the instruction at `address`. `code` holds its first bytes, by which a replay finds

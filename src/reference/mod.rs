@@ -2,6 +2,7 @@
 //! module: they compare its output with the committed files.
 
 mod keys;
+mod stored;
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -27,7 +28,7 @@ const UPDATE: &str = "LABRYS_UPDATE_REFERENCE=1 cargo test -p labrys --bin labry
 
 const VERDICT: &str = "The file verdict.json of a run. `labrys test --json` prints a \
     `RunSummary`, and `labrys check --json` an array of `FileResult`. Events are identified by \
-    their index in the history. Fields may be added within a schema version.";
+    their index in the history. Any change of these fields increments `schema`.";
 
 fn verdict_schema() -> String {
     let mut generator = SchemaSettings::draft2020_12().for_serialize().into_generator();

@@ -14,7 +14,7 @@ pub const DAEMON_FILE: &str = "daemon.json";
 
 /// How to start a node's daemon. It is plain data, so that the nemesis can restart what it has
 /// killed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct DaemonSpec {
     /// The program.
     pub program: PathBuf,

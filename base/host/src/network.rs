@@ -6,7 +6,9 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 /// The program that changes a machine's packet filter.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum Firewall {
     /// `iptables` and `ip6tables`, with either back end.
@@ -17,7 +19,7 @@ pub enum Firewall {
 }
 
 /// What tells a node's packets from others on its machine.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct SharedNetwork {
     /// Whether the filter is in the node's own network namespace, which then has all `addresses`.
     #[serde(default)]

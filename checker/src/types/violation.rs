@@ -11,7 +11,9 @@ pub use crate::support::slug::slug;
 
 /// The identity of a violation. It has no keys, values, nodes or times, so it stays the same when
 /// the violation recurs with another seed.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema,
+)]
 pub struct ViolationId {
     /// The checker that objects, e.g. `linearizable`.
     pub checker: String,
@@ -96,7 +98,7 @@ impl fmt::Display for ViolationId {
 }
 
 /// Something that a run shows and a correct system cannot do.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Violation {
     /// Which violation it is.
     #[serde(flatten)]

@@ -21,6 +21,6 @@ pub mod server;
 pub mod shrink;
 mod tester;
 
-pub use ledger::{Ledger, Subject};
+pub use ledger::{Ledger, Subject, progress_schema};
 pub use series::{Seeds, Series, first_seed, random_seed, validity_of};
 pub use tester::Tester;

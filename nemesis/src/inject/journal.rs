@@ -61,12 +61,13 @@ impl fmt::Display for RunTag {
 }
 
 /// Identifies the run that owns a journal.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct RunIdentity {
     /// The version of the journal's format.
     #[serde(default = "first_version")]
     pub schema: u32,
     /// The tag of everything that the run creates on hosts.
+    #[schemars(with = "String")]
     pub run_tag: RunTag,
     /// The testbed's configuration, with which the harness can reach the hosts again. Opaque to
     /// this crate.
@@ -78,7 +79,7 @@ fn first_version() -> u32 {
 }
 
 /// A line of the journal.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(tag = "entry", rename_all = "kebab-case")]
 #[allow(missing_docs, reason = "documented at the variants")]
 pub enum Entry {
@@ -94,6 +95,11 @@ pub enum Entry {
     Applied { fault_id: u64, evidence: Evidence },
     /// The fault has been undone, and that has been verified.
     Undone { fault_id: u64 },
+}
+
+/// Returns the schema of a line of the journal.
+pub fn journal_schema() -> schemars::Schema {
+    schemars::schema_for!(Entry)
 }
 
 /// The state that results from replaying a journal.

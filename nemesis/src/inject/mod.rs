@@ -37,7 +37,9 @@ mod view;
 pub use client::{ClientError, NemesisClient};
 pub use engine::{Engine, SharedEngine, heal};
 pub use firewall::{find_firewall, firewall_traces};
-pub use journal::{BadRunTag, Entry, Journal, JournalError, JournalState, RunTag, read_journal};
+pub use journal::{
+    BadRunTag, Entry, Journal, JournalError, JournalState, RunTag, journal_schema, read_journal,
+};
 pub use links::RuleKind;
 pub use message::daemon_hit_at_message;
 pub use resolve::{Resolver, resolve};

@@ -38,7 +38,7 @@ const REASON_LIMIT: usize = 1_000;
 const EVIDENCE_LIMIT: usize = 4_000;
 
 /// The results of one run, file or campaign.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Suite {
     /// Name of the run, or of the file that was checked.
     pub name: String,
@@ -57,7 +57,7 @@ pub struct Suite {
 }
 
 /// The result of one checker, for the whole history or for one key.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Case {
     /// Name of the checker.
     pub checker: String,

@@ -14,7 +14,7 @@ pub use self::live::live;
 use crate::{RunDescription, ViolationSummary};
 
 /// One row of the index.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct RunSummary {
     /// The name of the test or campaign.

@@ -32,7 +32,7 @@ const COLUMN_PX: usize = 48;
 const MAX_LINES: usize = 256;
 
 /// How a violation came about.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Story {
     /// The violation that it explains.
     pub violation: Option<ViolationId>,
@@ -43,7 +43,7 @@ pub struct Story {
 }
 
 /// Something that happened in a run.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct StoryStep {
     /// When, on the clock of the history.
     pub time_ns: u64,
@@ -65,7 +65,9 @@ pub struct StoryStep {
 }
 
 /// What a [`StoryStep`] concerns.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum StepKind {
     /// A line of a log.

@@ -68,7 +68,7 @@ pub fn find_libfaketime() -> Result<PathBuf, Vec<PathBuf>> {
 }
 
 /// The mechanism that controls a daemon's clock.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ClockMechanism {
     /// The daemon reads clock commands from this file: `labrys-store --clock-file`.
@@ -78,7 +78,7 @@ pub enum ClockMechanism {
 }
 
 /// The libfaketime configuration of one daemon.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Libfaketime {
     /// Canonical path of the library.
     pub library: PathBuf,

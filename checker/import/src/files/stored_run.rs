@@ -15,7 +15,7 @@ pub struct StoredRun {
 }
 
 /// What has written a run: the content of [`StoredRun::WRITER`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Writer {
     /// The version of the run directory's format.
     schema: u32,

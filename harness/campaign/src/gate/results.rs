@@ -20,7 +20,7 @@ use super::waivers::{Day, Waivers, covering};
 pub const FILE: &str = "gate.json";
 
 /// The runs of a gate.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Results {
     /// Version of this format.
     pub schema: u32,
@@ -43,7 +43,7 @@ pub struct Results {
 }
 
 /// A new violation, repeated with the same seed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Reproduction {
     pub file: PathBuf,
     #[serde(default)]

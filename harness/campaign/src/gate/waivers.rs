@@ -18,8 +18,9 @@ use toml::value::{Date, Datetime};
 /// The waivers, by [`signature`].
 pub type Waivers = BTreeMap<String, Waiver>;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(try_from = "RawWaiver")]
+#[schemars(!try_from)]
 pub struct Waiver {
     pub since: Day,
     /// Issue number or URL.
@@ -97,8 +98,11 @@ pub fn read(path: &Path, is_required: bool) -> Result<Waivers, ConfigError> {
 }
 
 /// A day in UTC: a date in TOML (`2026-11-21`), a string in JSON.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(try_from = "DateOrText", into = "String")]
+#[schemars(with = "String")]
 pub struct Day(Date);
 
 #[derive(Deserialize)]

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use super::Subject;
 use super::salvage::Attempt;
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Entry {
     /// The version of the lines that follow. A series that a later Labrys resumes has several.

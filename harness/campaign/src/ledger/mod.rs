@@ -66,6 +66,11 @@ pub struct Subject<'a> {
     pub resume: bool,
 }
 
+/// Returns the schema of a line of a progress file.
+pub fn progress_schema() -> schemars::Schema {
+    schemars::schema_for!(Entry)
+}
+
 /// The runs of a series or a gate so far.
 #[derive(Debug)]
 pub struct Ledger {

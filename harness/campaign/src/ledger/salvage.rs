@@ -28,7 +28,7 @@ use crate::fix::doubt_fix_if_preempted;
 use crate::tester::doubt_later_points;
 
 /// A run that has created its directory.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, schemars::JsonSchema)]
 pub(super) struct Attempt {
     pub campaign: String,
     pub seed: u64,

@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 /// Why machines cannot be used at the moment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum Obstacle {
     /// A machine refuses the login, or has a full disk, a port in use or the like. If it has never

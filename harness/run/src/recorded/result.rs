@@ -29,7 +29,7 @@ pub const SWEEP: &str = "sweep";
 pub const ANOTHER_ATTEMPT: &str = "another-attempt";
 
 /// The progress of a sweep, or of one shard's part of it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct SweepProgress {
     /// The number of points at which the fault has fired.
     pub tried: u64,
@@ -93,7 +93,7 @@ impl fmt::Display for SweepProgress {
 }
 
 /// A check that is unknown in an invalid run. It matters if the run's violations have waivers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct UndecidedCheck {
     /// The check, by the name that a waiver uses.
     #[serde(flatten)]
@@ -118,7 +118,7 @@ impl UndecidedCheck {
 }
 
 /// The outcome of one run: a verdict or an error.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct RunResult {
     /// The run's seed.
     pub seed: u64,

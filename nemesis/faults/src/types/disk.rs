@@ -138,7 +138,7 @@ impl fmt::Display for PowerLoss {
 
 /// The result of a power cut. ext4 does not report surviving unsynced changes, so `kept_names` is 0
 /// there.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Lost {
     /// The files that lost data, relative to the disk's root.
     pub files: Vec<String>,

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::disk::{DiskKind, Lost};
 
 /// The mechanism of a resource limit on real nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum LimitMechanism {
     /// A cgroup v1.
@@ -28,7 +28,7 @@ pub enum LimitMechanism {
 }
 
 /// A planned resource limit. It is journalled before it is applied.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Limit {
     /// The limited process.
     pub process: ProcessIdentity,
@@ -42,7 +42,7 @@ pub struct Limit {
 
 /// An observation on a node. Clock offsets are relative to the machine's clock; positive means
 /// ahead.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(tag = "effect", rename_all = "kebab-case")]
 #[allow(missing_docs, reason = "self-explanatory fields")]
 pub enum Effect {
@@ -206,7 +206,7 @@ impl Effect {
 }
 
 /// An [`Effect`] and the node on which it was observed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[allow(missing_docs, reason = "self-explanatory fields")]
 pub struct Observation {
     pub node: String,
@@ -251,7 +251,7 @@ impl Observation {
 }
 
 /// All observations of a fault.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Evidence {
     /// Whether the fault affected at least one node, and nothing has disproved it.
     pub took_effect: bool,

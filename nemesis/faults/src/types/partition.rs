@@ -76,7 +76,7 @@ pub struct PlannedCut {
 }
 
 /// A resolved partition: the links that drop packets.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Cut {
     /// A description, e.g. `n1 | n2 n3`.

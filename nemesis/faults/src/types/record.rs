@@ -20,7 +20,7 @@ use crate::lines::{self, FileError};
 const MAX_SCHEDULE_BYTES: u64 = 128 << 20;
 
 /// A fault as it was injected.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct InjectedFault {
     /// Unique in the run.

@@ -6,7 +6,7 @@ use super::fault::Fault;
 use super::trigger::Trigger;
 
 /// A planned fault.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Scheduled {
     /// Unique in its schedule.

@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 use crate::lines::serde_as_string;
 
 /// The event or condition that starts a fault.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Trigger {
     /// The fault starts when this event occurs.
-    After(TriggerEvent),
+    After(#[schemars(with = "String")] TriggerEvent),
     /// The fault is active while this condition holds.
-    While(Condition),
+    While(#[schemars(with = "String")] Condition),
 }
 
 /// An event that can trigger a fault.

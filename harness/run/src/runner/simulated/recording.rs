@@ -19,7 +19,7 @@ use crate::runner::{Message, RunRequest};
 const MAX_NAMED: usize = 5;
 
 /// What a replay of a simulated run restores, and what it is compared with.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Recording {
     /// The run's working directory.
     pub(crate) directory: PathBuf,
@@ -47,7 +47,7 @@ pub struct Recording {
 }
 
 /// What can make two runs with the same options differ.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 struct Inputs {
     /// Checksums of the executables, libraries and scripts, by their paths in the sandbox.
     files_crc32c: BTreeMap<PathBuf, u32>,
