@@ -10,7 +10,7 @@ use toml::de::{DeTable, DeValue};
 /// The largest TOML file. A listed fault takes about 200 bytes, and nothing else comes near.
 pub const MAX_TOML_BYTES: u64 = 8 << 20;
 
-/// The deepest nesting of tables and arrays in TOML. A gate's list of faults needs about ten levels.
+/// The deepest nesting of tables and arrays in TOML. A gate's faults need about ten levels.
 pub const MAX_TOML_DEPTH: usize = 32;
 
 /// The parser's own message quotes the whole line, which helps only if that is short.
@@ -35,7 +35,7 @@ pub fn read_at_most(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
 /// Reads the text of a TOML file that is safe to deserialize.
 ///
 /// # Errors
-/// It is unreadable, too large, or nested too deeply. Other mistakes are usually left to the caller.
+/// It is unreadable, too large, or nested too deeply. The caller finds most other mistakes.
 pub fn read_toml(path: &Path) -> io::Result<String> {
     let text = String::from_utf8(read_at_most(path, MAX_TOML_BYTES)?)
         .map_err(|_| invalid("it is not UTF-8 text. Is it the right file?".to_owned()))?;

@@ -3,8 +3,8 @@
 //! The generator follows Jepsen's linearizable register. Each group of threads works on its own key
 //! for a bounded number of operations and processes. Half of a group only reads, so that reads
 //! continue while writers wait for timeouts. In the other half, one operation in three is a write,
-//! and the rest are compare-and-sets. A reader whose node has no writer does both, because that node
-//! may be the only one that accepts writes.
+//! and the rest are compare-and-sets. A reader whose node has no writer does both, because that
+//! node may be the only one that accepts writes.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |

@@ -33,7 +33,7 @@ pub(super) fn check(config: &TestConfig, system: &System) -> Result<(), ConfigEr
     }
     if system.program.is_some() {
         let problem = format!(
-            "`{}`: a cluster that is already running keeps its version. Remove the part from `@` on",
+            "`{}`: a cluster that is already running keeps its version. Remove `@VERSION`",
             system.name
         );
         return Err(invalid("--system", problem));

@@ -17,8 +17,8 @@ pub(super) const SSH: &str = "ssh";
 /// or whatever the login shell's start-up files print.
 pub(super) const START: &str = "labrys-script-starts";
 
-/// Returns the `ssh` arguments that run a [`script`] from standard input. sshd passes the command to
-/// the user's login shell, which may be fish or tcsh, so it has no syntax at all.
+/// Returns the `ssh` arguments that run a [`script`] from standard input. sshd passes the command
+/// to the user's login shell, which may be fish or tcsh, so it has no syntax at all.
 pub(super) fn arguments(login: &Login) -> Vec<String> {
     let own = [
         // Ignore the user's forwardings: a port in use would abort the connection.
@@ -78,9 +78,9 @@ pub(super) fn options(login: &Login) -> Vec<String> {
 ///
 /// It is one compound command, so the shell has read all of it before anything else is sent.
 ///
-/// After [`START`], the script prints a line such as `machine Linux x86_64`, followed by the addresses and
-/// ports of the connection. For each program of that architecture, it then prints either
-/// `have NAME` or `need NAME`. After `need NAME` we send the file, and the script prints
+/// After [`START`], the script prints a line such as `machine Linux x86_64`, followed by the
+/// addresses and ports of the connection. For each program of that architecture, it then prints
+/// either `have NAME` or `need NAME`. After `need NAME` we send the file, and the script prints
 /// `stored NAME`, or prints `corrupt NAME` and exits. Its last line is `ready`. Each file is
 /// installed atomically, under a name that contains its checksum. With `is_verified`, a file that
 /// is there is trusted.
@@ -322,6 +322,7 @@ mod tests {
                 .arg("-s")
                 .stdin(Stdio::piped())
                 .stdout(Stdio::piped())
+                .stderr(Stdio::null())
                 .spawn()
                 .expect("sh");
             let mut input = shell.stdin.take().expect("a pipe");
