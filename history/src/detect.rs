@@ -6,15 +6,22 @@ use std::path::Path;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use crate::Format;
 use crate::json::{FIELDS, LOST, Name};
 use crate::record::is_field_name;
+use crate::{Format, Table};
 
 /// Returns the format of `text`, or an error that says what was found. The file's extension matters
 /// only if the content is inconclusive.
 pub(crate) fn detect(text: &[u8], file: &Path) -> Result<Format, String> {
     let has_extension = |extension: &str| {
         file.extension().is_some_and(|found| found.eq_ignore_ascii_case(extension))
+    };
+    let is_table_after_title = || {
+        let table = Table::of(text);
+        let has_map = text[..table.start].contains(&b'{');
+        table.has_standard_header
+            && (has_extension("csv")
+                || !has_map && text[table.start].is_ascii_alphabetic() && !has_extension("edn"))
     };
     let mut visible = text.iter().copied().filter(|byte| !byte.is_ascii_whitespace());
     match (visible.next(), visible.next(), visible.next()) {
@@ -28,6 +35,8 @@ pub(crate) fn detect(text: &[u8], file: &Path) -> Result<Format, String> {
         }
         (Some(b'['), Some(b']') | None, None) if has_extension("json") => Ok(Format::Json),
         (None, ..) | (Some(b'{'), None, _) if !has_extension("edn") => Ok(Format::JsonLines),
+        // A title, or a blank row of semicolons, begins like EDN.
+        (Some(b'[' | b'(' | b'#' | b';'), ..) if is_table_after_title() => Ok(Format::Csv),
         (None | Some(b'{' | b'[' | b'(' | b'#' | b';'), ..) => Ok(Format::Edn),
         _ => Format::of_other_text(text)
             .or(has_extension("csv").then_some(Format::Csv))

@@ -8,5 +8,6 @@ mod convert;
 mod doubts;
 mod own_files;
 mod parts;
+mod tables;
 #[cfg(target_os = "linux")]
 mod unknown_keys;

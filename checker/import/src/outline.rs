@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use labrys_history::Table;
 use serde_json::Value as Json;
 
 /// A field with up to this many distinct values may hold functions or outcomes, so all are shown.
@@ -79,12 +80,12 @@ impl Outline {
     }
 
     fn of_table(text: &[u8]) -> Option<Outline> {
-        let separator = labrys_history::separator(text);
+        let Table { start, separator, .. } = Table::of(text);
         let mut table = csv::ReaderBuilder::new()
             .delimiter(separator)
             .has_headers(false)
             .flexible(true)
-            .from_reader(text);
+            .from_reader(&text[start..]);
         let mut rows = table.records().map_while(Result::ok).peekable();
         // The lines of Jepsen's logs have keywords.
         if rows.peek()?.iter().any(|cell| cell.starts_with(':')) {

@@ -1,50 +1,33 @@
-//! Tables with a header, whose rows are [`crate::record`]s. Commas, semicolons or tabs separate the
-//! cells.
+//! Tables with a header, whose rows are [`crate::record`]s. Blank rows are skipped.
 
 use csv::{ReaderBuilder, StringRecord, Trim};
 
 use super::Format;
+use super::table::Table;
 use crate::diagnostic::{Diagnostic, visible};
 use crate::json::parse_value;
 use crate::read::Reader;
 use crate::record::{Interpreter, Record, Role};
 use crate::value::without_colon;
-use crate::{Column, OpenCell, Value, is_field_name};
+use crate::{Column, MAX_DEPTH, OpenCell, Value};
 
 /// The spellings of null in SQL, Clojure, Python, Go and PostgreSQL's COPY.
 pub const NULL_WORDS: [&str; 5] = ["NULL", "nil", "None", "<nil>", r"\N"];
-
-fn header(text: &[u8]) -> &[u8] {
-    text.split(|byte| *byte == b'\n').next().unwrap_or_default()
-}
 
 fn occurrences(line: &[u8], separator: u8) -> usize {
     memchr::memchr_iter(separator, line).count()
 }
 
-/// Returns the separator of a table: the one that is most frequent in its header.
-#[must_use]
-pub fn separator(text: &[u8]) -> u8 {
-    [b'\t', b';', b',']
-        .into_iter()
-        .max_by_key(|separator| occurrences(header(text), *separator))
-        .unwrap_or(b',')
-}
-
-/// Returns whether the first line has at least three columns, one of them with a standard name.
-pub(super) fn is_table(text: &[u8]) -> bool {
-    let separator = separator(text);
-    let is_standard =
-        |name: &[u8]| is_field_name(String::from_utf8_lossy(name).trim_matches(['"', ' ', '\r']));
-    occurrences(header(text), separator) >= 2
-        && header(text).split(|byte| *byte == separator).any(is_standard)
-}
-
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
-    let start = reader.range.start;
-    let text = &reader.utf8()?.as_bytes()[start..];
-    let separator = separator(text);
-    let mut table = ReaderBuilder::new().delimiter(separator).trim(Trim::Headers).from_reader(text);
+    let text = reader.utf8()?.as_bytes();
+    let Table { start, separator, .. } = Table::of(&text[reader.range.start..]);
+    let start = reader.range.start + start;
+    let text = &text[start..];
+    let mut table = ReaderBuilder::new()
+        .delimiter(separator)
+        .trim(Trim::Headers)
+        .flexible(true)
+        .from_reader(text);
     let header = table.headers().map_err(|error| diagnostic(&error, start))?.clone();
     check_quotes(&header, separator, start)?;
     let mut interpreter = Interpreter::new(Format::Csv, reader.options, reader.used);
@@ -54,6 +37,10 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let mut last_row = None;
     while table.read_record(&mut row).map_err(|error| diagnostic(&error, start))? {
         let offset = start + row.position().map_or(0, |position| position.byte() as usize);
+        if row.iter().all(|cell| cell.trim().is_empty()) {
+            continue;
+        }
+        check_shape(&row, &header, offset)?;
         check_quotes(&row, separator, offset)?;
         let mut error = |message| reader.refuse(offset, message);
         let mut record = Record::default();
@@ -88,6 +75,8 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let name = without_colon(header.iter().next_back().unwrap_or_default());
     let column = match interpreter.role(name) {
         Some(role) => Column::of(role),
+        // A spreadsheet may add empty columns.
+        None if name.is_empty() => None,
         None if reader.options.ignores(name) && !reader.options.model_reads(name) => None,
         None => Some(Column::Extra),
     };
@@ -113,7 +102,8 @@ fn read_cell_as(cell: &str, role: Option<Role>) -> Result<Value, String> {
             Ok(if is_data { Value::Symbol(cell.into()) } else { Value::Nil })
         }
         Value::String(_) if is_data && resembles_collection(cell) => Err(format!(
-            "expected JSON in a cell with brackets, found {}. A text needs JSON's quotes there",
+            "expected JSON in a cell with brackets, found {}. A text needs JSON's quotes there, \
+             and a value is nested at most {MAX_DEPTH} deep",
             visible(cell)
         )),
         Value::String(_) if !is_data && matches!(cell, "True" | "TRUE" | "False" | "FALSE") => {
@@ -157,16 +147,24 @@ fn check_quotes(row: &StringRecord, separator: u8, offset: usize) -> Result<(), 
     Ok(())
 }
 
-fn diagnostic(error: &csv::Error, start: usize) -> Diagnostic {
-    let message = match error.kind() {
-        csv::ErrorKind::UnequalLengths { expected_len, len, .. } => {
-            format!("expected a row of {expected_len} cells, as the header has, found {len}")
-        }
-        _ => format!("expected a table: {error}"),
+/// Fails unless `row` has a cell for each column, and is no header itself.
+fn check_shape(row: &StringRecord, header: &StringRecord, offset: usize) -> Result<(), Diagnostic> {
+    let message = if row.len() != header.len() {
+        format!("expected a row of {} cells, as the header has, found {}", header.len(), row.len())
+    } else if row.iter().map(str::trim).eq(header) {
+        "expected a row, found the header again. If the file consists of several tables, check \
+         those with --files joined"
+            .to_owned()
+    } else {
+        return Ok(());
     };
+    Err(Diagnostic::new(offset, message))
+}
+
+fn diagnostic(error: &csv::Error, start: usize) -> Diagnostic {
     Diagnostic::new(
         start + error.position().map_or(0, |position| position.byte() as usize),
-        message,
+        format!("expected a table: {error}"),
     )
 }
 

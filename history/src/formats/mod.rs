@@ -8,6 +8,7 @@ mod json;
 mod json_lines;
 pub(crate) mod porcupine;
 mod sessions;
+pub(crate) mod table;
 
 use std::fmt;
 use std::path::Path;
@@ -117,7 +118,7 @@ impl Format {
         } else if jepsen_log::is_log(text) {
             Some(Format::JepsenLog)
         } else {
-            csv::is_table(text).then_some(Format::Csv)
+            table::Table::of(text).has_standard_header.then_some(Format::Csv)
         }
     }
 
