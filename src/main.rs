@@ -20,8 +20,12 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use labrys_import::allocator::Allocator;
 
 use crate::exit::{Failure, Outcome};
+
+#[global_allocator]
+static ALLOCATOR: Allocator = Allocator;
 
 const EXAMPLES: &str = "Options that you leave unset are randomized; with --swarm false they keep \
     fixed defaults.

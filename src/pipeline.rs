@@ -63,6 +63,11 @@ impl Pipeline<'_> {
         }
     }
 
+    /// Returns the results that were added.
+    pub fn suites(&self) -> &[Suite] {
+        &self.suites
+    }
+
     /// Writes all files. If the command failed, its error is added to the results. If it was
     /// interrupted, exit code 0 is replaced by that of an unknown verdict.
     ///

@@ -11,7 +11,7 @@ use crate::ReadOptions;
 use crate::detect::start_of_content;
 use crate::marks::{PART_FIELD, Section, VERSION, sections};
 use crate::read_error::{Location, ReadError};
-use crate::unpack::{check_is_text, decode_utf_16, decompress};
+use crate::unpack::{UnpackError, check_is_text, decode_utf_16, unpack};
 
 /// Peak memory per byte of text: the text itself, its events and their values.
 const MEMORY_PER_TEXT_BYTE: usize = 4;
@@ -39,14 +39,19 @@ impl File {
 /// # Errors
 /// Fails if the file cannot be read or decompressed.
 pub fn read_start(file: &File, limit_bytes: usize) -> Result<Vec<u8>, ReadError> {
-    // Compression can make data slightly longer, and zstd holds back a window of its output.
-    let compressed_bytes =
-        (limit_bytes as u64).saturating_add(limit_bytes as u64 / 64).saturating_add(16 << 20);
-    let mut bytes = Vec::new();
-    let read = std::fs::File::open(&file.path)
-        .and_then(|source| source.take(compressed_bytes).read_to_end(&mut bytes));
-    read.map_err(|source| ReadError::Io { file: file.name.clone(), source })?;
-    decompress(bytes, limit_bytes).map_err(|message| malformed_file(&file.name, message))
+    unpacked(open(file)?, &file.name, limit_bytes)
+}
+
+fn open(file: &File) -> Result<std::fs::File, ReadError> {
+    std::fs::File::open(&file.path)
+        .map_err(|source| ReadError::Io { file: file.name.clone(), source })
+}
+
+fn unpacked(source: impl Read, file: &Path, limit_bytes: usize) -> Result<Vec<u8>, ReadError> {
+    unpack(source, limit_bytes).map_err(|error| match error {
+        UnpackError::Io(source) => ReadError::Io { file: file.to_owned(), source },
+        UnpackError::Malformed(message) => malformed_file(file, message),
+    })
 }
 
 /// Returns the error for a file that cannot be decoded as a whole.
@@ -79,20 +84,15 @@ impl Input {
     /// Fails if a file cannot be read or decompressed, or is too large.
     pub fn load(files: &[File], options: &ReadOptions) -> Result<Input, ReadError> {
         let mut input = Input::default();
-        for File { name, path } in files {
+        for file in files {
+            let path = &file.path;
             let is_stdin = path == Path::new("-");
             input.is_piped |= !(if is_stdin { Path::new("/dev/stdin") } else { path }).is_file();
-            let file = if is_stdin { Path::new("standard input") } else { name };
-            let mut bytes = Vec::new();
-            let limit_bytes = (input.remaining_bytes(options) as u64).saturating_add(1);
-            let loaded = if is_stdin {
-                std::io::stdin().take(limit_bytes).read_to_end(&mut bytes)
+            if is_stdin {
+                input.append(std::io::stdin(), Path::new("standard input"), options)?;
             } else {
-                std::fs::File::open(path)
-                    .and_then(|source| source.take(limit_bytes).read_to_end(&mut bytes))
-            };
-            loaded.map_err(|source| ReadError::Io { file: file.to_owned(), source })?;
-            input.append(bytes, file, options)?;
+                input.append(open(file)?, &file.name, options)?;
+            }
         }
         Ok(input)
     }
@@ -126,7 +126,7 @@ impl Input {
 
     pub(crate) fn append(
         &mut self,
-        bytes: Vec<u8>,
+        source: impl Read,
         file: &Path,
         options: &ReadOptions,
     ) -> Result<(), ReadError> {
@@ -136,10 +136,7 @@ impl Input {
             limit_bytes: options.memory_limit_bytes.unwrap_or_default(),
         };
         let malformed = |message| malformed_file(file, message);
-        if bytes.len() > remaining_bytes {
-            return Err(too_large());
-        }
-        let content = decompress(bytes, remaining_bytes).map_err(malformed)?;
+        let content = unpacked(source, file, remaining_bytes)?;
         check_is_text(&content, file).map_err(malformed)?;
         if content.len() > remaining_bytes {
             return Err(too_large());

@@ -65,7 +65,7 @@ pub fn read_bytes(
     options: &ReadOptions,
 ) -> Result<ReadReport, ReadError> {
     let mut input = Input::default();
-    input.append(bytes.to_vec(), file.as_ref(), options)?;
+    input.append(bytes, file.as_ref(), options)?;
     input.read(options)
 }
 
@@ -161,6 +161,8 @@ impl Input {
             source.open_cells.retain(|cell| !cell.events.is_empty());
         }
         let lines_are_events = self.files.len() == 1 && self.lines_are_events(&raw);
+        // The spare capacity would count against the memory limit.
+        raw.events.shrink_to_fit();
         let history = History::new(raw.events).map_err(|(position, problem)| {
             let location = self.location(raw.origins[position].offset);
             ReadError::Inconsistent { location, problem }
@@ -298,8 +300,9 @@ impl<'a> Reader<'a> {
     /// Returns the input from its very beginning to the end of `range`, as UTF-8. Offsets in the
     /// result are therefore offsets in the whole input.
     pub(crate) fn utf8(&self) -> Result<&'a str, Diagnostic> {
-        std::str::from_utf8(&self.text[..self.range.end])
-            .map_err(|error| Diagnostic::new(error.valid_up_to(), "expected UTF-8"))
+        std::str::from_utf8(&self.text[..self.range.end]).map_err(|error| {
+            Diagnostic::new(error.valid_up_to(), "expected UTF-8. Save the file in that encoding")
+        })
     }
 
     pub(crate) fn push(&mut self, event: Event, offset: usize, recorded: Recorded) {

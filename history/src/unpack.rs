@@ -1,15 +1,16 @@
 //! Decodes gzip, Zstandard and UTF-16, each recognized by its first bytes.
 
-use std::io::Read;
+use std::error::Error;
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-use flate2::read::MultiGzDecoder;
+use encoding_rs::{Encoding, UTF_8};
+use flate2::bufread::MultiGzDecoder;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
 const GZIP: &[u8] = b"\x1f\x8b";
 const ZSTD: &[u8] = b"\x28\xb5\x2f\xfd";
-const UTF_16: &[u8] = b"\xff\xfe";
 
 const UNPACK: &str = "Unpack it first";
 const USE_HISTORY: &str = "Use the history.edn or history.txt in the same directory";
@@ -45,58 +46,77 @@ pub(crate) fn check_is_text(content: &[u8], name: &Path) -> Result<(), String> {
     Err(format!("expected a text, or one compressed with gzip or zstd, found {found}. {remedy}"))
 }
 
-/// Converts UTF-16 to UTF-8. Returns any other text as it is.
+/// Converts UTF-16 to UTF-8. Returns any other text as it is, and leaves it to the parsers to name
+/// the line that is not UTF-8.
 pub(crate) fn decode_utf_16(content: Vec<u8>) -> Result<Vec<u8>, String> {
-    let Some(bytes) = content.strip_prefix(UTF_16) else { return Ok(content) };
-    let unit = |bytes: &[u8]| u16::from_le_bytes([bytes[0], bytes.get(1).copied().unwrap_or(0)]);
-    let text = String::from_utf16(&bytes.chunks(2).map(unit).collect::<Vec<u16>>());
-    Ok(text.map_err(|error| format!("expected UTF-16: {error}"))?.into_bytes())
-}
-
-/// Decodes gzip and zstd, but stops soon after `limit_bytes`. Returns any other file as it is.
-pub(crate) fn decompress(file: Vec<u8>, limit_bytes: usize) -> Result<Vec<u8>, String> {
-    if file.starts_with(GZIP) {
-        let mut text = Vec::new();
-        let mut decoder = MultiGzDecoder::new(&*file).take((limit_bytes as u64).saturating_add(1));
-        decoder
-            .read_to_end(&mut text)
-            .map_err(|error| format!("expected a whole gzip file: {error}"))?;
-        Ok(text)
-    } else if file.starts_with(ZSTD) {
-        unpack_zstd(&file, limit_bytes)
-            .map_err(|error| format!("expected a whole zstd file: {error}"))
-    } else {
-        Ok(file)
+    match Encoding::for_bom(&content) {
+        Some((encoding, mark_bytes)) if encoding != UTF_8 => encoding
+            .decode_without_bom_handling_and_without_replacement(&content[mark_bytes..])
+            .map(|text| text.into_owned().into_bytes())
+            .ok_or_else(|| "expected UTF-16, as its first bytes say. Save it as UTF-8".to_owned()),
+        Some(_) | None => Ok(content),
     }
 }
 
+/// Why a file could not be unpacked.
+pub(crate) enum UnpackError {
+    Io(io::Error),
+    Malformed(String),
+}
+
+/// Reads `source`, and decodes it if it is in gzip or zstd. Stops soon after `limit_bytes`.
+pub(crate) fn unpack(mut source: impl Read, limit_bytes: usize) -> Result<Vec<u8>, UnpackError> {
+    let mut magic = Vec::new();
+    source.by_ref().take(ZSTD.len() as u64).read_to_end(&mut magic).map_err(UnpackError::Io)?;
+    let source = BufReader::new(magic.as_slice().chain(source));
+    let most_bytes = (limit_bytes as u64).saturating_add(1);
+    let malformed = |format: &str, error: &dyn std::fmt::Display| {
+        UnpackError::Malformed(format!("expected a whole {format} file: {error}"))
+    };
+    let mut text = Vec::new();
+    if magic.starts_with(GZIP) {
+        let mut decoder = MultiGzDecoder::new(source).take(most_bytes);
+        decoder.read_to_end(&mut text).map_err(|error| malformed("gzip", &error))?;
+    } else if magic.starts_with(ZSTD) {
+        text = unpack_zstd(source, limit_bytes).map_err(|error| malformed("zstd", &error))?;
+    } else {
+        source.take(most_bytes).read_to_end(&mut text).map_err(UnpackError::Io)?;
+    }
+    // The spare capacity would count against the memory limit.
+    text.shrink_to_fit();
+    Ok(text)
+}
+
 /// Decodes all frames, but stops soon after `limit_bytes`.
-fn unpack_zstd(mut rest: &[u8], limit_bytes: usize) -> Result<Vec<u8>, String> {
+fn unpack_zstd(mut rest: impl BufRead, limit_bytes: usize) -> Result<Vec<u8>, Box<dyn Error>> {
     let mut text = Vec::new();
     let mut decoder = FrameDecoder::new();
-    while !rest.is_empty() {
+    while !rest.fill_buf()?.is_empty() {
         match decoder.init(&mut rest) {
             Ok(()) => {}
             Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame {
                 length,
                 ..
             })) => {
-                rest = rest.get(length as usize..).ok_or("the last frame is truncated")?;
+                if io::copy(&mut rest.by_ref().take(length.into()), &mut io::sink())?
+                    < length.into()
+                {
+                    return Err("the last frame is truncated".into());
+                }
                 continue;
             }
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(error.into()),
         }
         while !decoder.is_finished() {
-            let strategy = BlockDecodingStrategy::UptoBytes(1 << 20);
-            decoder.decode_blocks(&mut rest, strategy).map_err(|error| error.to_string())?;
-            decoder.collect_to_writer(&mut text).map_err(|error| error.to_string())?;
+            decoder.decode_blocks(&mut rest, BlockDecodingStrategy::UptoBytes(1 << 20))?;
+            decoder.collect_to_writer(&mut text)?;
             if text.len() > limit_bytes {
                 return Ok(text);
             }
         }
         let checksum = decoder.get_checksum_from_data();
         if checksum.is_some() && checksum != decoder.get_calculated_checksum() {
-            return Err("its checksum is wrong".to_owned());
+            return Err("its checksum is wrong".into());
         }
     }
     Ok(text)

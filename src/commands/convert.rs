@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, bail, ensure};
 use labrys_history::{Format, History, ReadOptions, ReadReport, read_history, write_history};
+use labrys_import::allocator::confine;
 use labrys_import::memory::memory_budget_bytes;
 
 use crate::commands::format_named;
 use crate::commands::reading::Reading;
-use crate::exit::{ENVIRONMENT, Failure, Outcome};
+use crate::exit::{ENVIRONMENT, Failure, Outcome, USAGE};
 
 const EXAMPLES: &str = "Examples:
   labrys convert history.jsonl history.edn                    for Knossos, Elle and elle-cli
@@ -54,7 +55,13 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> Outcome {
     let format = format_of_target(arguments).map_err(Failure::usage)?;
     let target = Target::of(arguments).map_err(Failure::usage)?;
-    let report = read(arguments).map_err(Failure::usage)?;
+    let exceeded = || {
+        let source = arguments.source.display();
+        eprintln!("labrys: {source}: reading it needs more than half of this machine's memory");
+        std::process::exit(USAGE.into())
+    };
+    let report =
+        confine(memory_budget_bytes(), exceeded, || read(arguments)).map_err(Failure::usage)?;
     for warning in &report.warnings {
         warning!("{warning}");
     }

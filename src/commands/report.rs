@@ -9,7 +9,8 @@ use labrys_config::error::chain;
 use labrys_config::files::from_here;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::verdict::check_within_limits;
-use labrys_history::{ReadOptions, read_history};
+use labrys_history::{History, ReadOptions, read_history};
+use labrys_import::memory::memory_budget_bytes;
 use labrys_reports::{Inputs, summary};
 use labrys_run::recorded::runs;
 
@@ -39,16 +40,17 @@ pub fn run(Arguments { directory }: &Arguments) -> Outcome {
     }
     let directory = RunDirectory::open(directory).map_err(Failure::usage)?;
     let config = directory.read_config().map_err(Failure::usage)?;
+    let options =
+        ReadOptions { memory_limit_bytes: Some(memory_budget_bytes()), ..ReadOptions::default() };
+    let history = read_history(directory.history(), &options).map_err(Failure::usage)?;
     let mut written = Ok(());
     let verdict = if directory.verdict().exists() {
         directory.read_verdict().map_err(Failure::usage)?
     } else {
-        let verdict = check_now(&config, &directory)?;
+        let verdict = check_now(&config, &history.history)?;
         written = directory.write_verdict(&verdict);
         verdict
     };
-    let history =
-        read_history(directory.history(), &ReadOptions::default()).map_err(Failure::usage)?;
     for warning in &history.warnings {
         warning!("{warning}");
     }
@@ -83,8 +85,7 @@ fn index(root: &Path) -> Outcome {
 }
 
 /// Checks the history of a run that ended without a verdict.
-fn check_now(config: &TestConfig, directory: &RunDirectory) -> Result<Verdict, Failure> {
+fn check_now(config: &TestConfig, history: &History) -> Result<Verdict, Failure> {
     eprintln!("labrys: the run was interrupted before its verdict; checking its history");
-    let history = directory.read_history().map_err(Failure::usage)?;
-    check_within_limits(config, &[], &history).map_err(Failure::usage)
+    check_within_limits(config, &[], history).map_err(Failure::usage)
 }

@@ -396,7 +396,7 @@ fn an_archive_is_untrusted() {
     assert!(!directory.join("history.edn").exists());
     zip("bomb.zip", "history.edn", &vec![b' '; 2 << 20]);
     run(directory, "check bomb.zip --memory-limit 1")
-        .expect_one_clear_error(USAGE, &["--memory-limit"]);
+        .expect_one_clear_error(crate::common::UNKNOWN, &["--memory-limit"]);
     write(&directory.join("a.edn"), &histories(true)[0].1);
     write(&directory.join("b.edn"), history);
     shell(directory, "tar cf - a.edn b.edn | head -c 1024 > cut.tar");

@@ -6,6 +6,8 @@ mod common;
 mod check;
 mod convert;
 mod doubts;
+#[cfg(target_os = "linux")]
+mod limits;
 mod own_files;
 mod parts;
 mod tables;

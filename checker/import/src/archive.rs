@@ -45,6 +45,11 @@ pub fn write(
     archive.into_inner()?.finish().map(drop)
 }
 
+/// The files of an archive take more space than is allowed.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct TooLarge(&'static str);
+
 /// Writes the files of an archive.
 pub struct Extractor<'a> {
     /// A new, empty directory.
@@ -92,7 +97,7 @@ impl Extractor<'_> {
         }
         let entries = path.ancestors().take_while(|ancestor| !ancestor.exists()).count() as u64;
         self.left_bytes =
-            self.left_bytes.checked_sub(entries * ENTRY_BYTES).context(self.too_large)?;
+            self.left_bytes.checked_sub(entries * ENTRY_BYTES).ok_or(TooLarge(self.too_large))?;
         let write = || {
             std::fs::create_dir_all(path.parent().unwrap_or(&path))?;
             std::io::copy(
@@ -101,7 +106,7 @@ impl Extractor<'_> {
             )
         };
         let written = write().with_context(|| name.display().to_string())?;
-        self.left_bytes = self.left_bytes.checked_sub(written).context(self.too_large)?;
+        self.left_bytes = self.left_bytes.checked_sub(written).ok_or(TooLarge(self.too_large))?;
         Ok(path)
     }
 }

@@ -12,12 +12,13 @@ use labrys_checker::{Budget, CheckSpec, Checker, Context, Isolation, Question};
 use labrys_history::{History, ReadError, ReadReport, Remedy};
 use labrys_sanitize::text;
 
+use crate::allocator::in_use_bytes;
 use crate::arguments::{command, files_argument, name_of, quoted};
 use crate::error::{Error, usage};
 use crate::files::{Found, FromRun, Origin};
 use crate::infer::Suspect;
 use crate::parts::possible_parts;
-use crate::read::{Parsed, Refused, budget, read};
+use crate::read::{Parsed, Refused, budget, memory_limit_bytes, read};
 use crate::refusal;
 
 /// The limits for checking a history at other levels. They are small, because the result is only a
@@ -77,7 +78,9 @@ impl Check<'_> {
         let paths = &found.names;
         let from_run = match &found.origin {
             Origin::Jepsen(run) => run.complete(&mut spec, &read.history),
-            Origin::Unknown | Origin::Labrys(_) | Origin::EtcdReport => FromRun::default(),
+            Origin::Unknown | Origin::Labrys(_) | Origin::EtcdReport | Origin::LargeArchive => {
+                FromRun::default()
+            }
         };
         read.history = read.history.timed_from_start();
         let clock = || started.elapsed();
@@ -173,9 +176,14 @@ impl Checked {
     pub fn notes(&self) -> Vec<String> {
         let started = Instant::now();
         let clock = || started.elapsed();
+        let left_bytes = memory_limit_bytes(&self.verdict.spec).saturating_sub(in_use_bytes());
+        // Another check may need several times the memory of the history.
+        if left_bytes < 4 * in_use_bytes() {
+            return Vec::new();
+        }
         let budget = Budget::unlimited()
             .with_time_limit(&clock, NOTES_TIME_LIMIT)
-            .with_memory_limit_bytes(NOTES_MEMORY_LIMIT_BYTES);
+            .with_memory_limit_bytes(NOTES_MEMORY_LIMIT_BYTES.min(left_bytes / 2));
         crate::notes(&self.read.history, &self.verdict, budget)
     }
 

@@ -4,6 +4,7 @@
 //! [`find`] returns the histories in files, directories and archives, and [`Check`] gives each its
 //! verdict. [`check()`] does that for a history in memory. This crate prints nothing.
 
+pub mod allocator;
 pub mod archive;
 mod arguments;
 mod check;
@@ -21,4 +22,4 @@ pub use check::{Check, Checked, Content};
 pub use error::Error;
 pub use files::{Found, Histories, StoredRun, Writer, find};
 pub use infer::{check, check_with, detect, notes, require_parts};
-pub use read::memory_limit_bytes;
+pub use read::{hard_limit_bytes, memory_limit_bytes};

@@ -8,9 +8,10 @@ use labrys_checker::verdict::UnknownKind;
 use labrys_checker::{Budget, CheckSpec};
 use labrys_history::{Input, ReadError, ReadOptions, ReadReport};
 
+use crate::allocator::in_use_bytes;
 use crate::arguments::name_of;
 use crate::error::{Error, usage};
-use crate::files::Found;
+use crate::files::{Found, Origin};
 use crate::memory::memory_budget_bytes;
 
 /// Minimum time allowed for reading, so that a tiny time limit stops the checker rather than the
@@ -18,7 +19,7 @@ use crate::memory::memory_budget_bytes;
 const MIN_READING_TIME: Duration = Duration::from_secs(2);
 
 pub fn budget<'c>(spec: &CheckSpec, clock: &'c (dyn Fn() -> Duration + Sync)) -> Budget<'c> {
-    Budget::unlimited()
+    Budget { memory_gauge: Some(in_use_bytes), ..Budget::unlimited() }
         .with_time_limit(clock, time_limit(spec))
         .with_memory_limit_bytes(memory_limit_bytes(spec))
 }
@@ -32,6 +33,13 @@ pub fn memory_limit_bytes(spec: &CheckSpec) -> usize {
     spec.memory_limit_mib.map_or_else(memory_budget_bytes, |limit| {
         usize::try_from(limit.saturating_mul(1 << 20)).unwrap_or(usize::MAX)
     })
+}
+
+/// Returns the memory at which the process is [stopped](crate::allocator::confine). It is a little
+/// above the limit, so that a search ends by itself first, and the other keys are still checked.
+pub fn hard_limit_bytes(spec: &CheckSpec) -> usize {
+    let limit_bytes = memory_limit_bytes(spec);
+    limit_bytes.saturating_add(limit_bytes / 16)
 }
 
 /// A history that was read.
@@ -50,6 +58,14 @@ pub struct Refused {
 /// Reads a history within the limits of `spec`. Exceeding a limit gives the exit code of an unknown
 /// verdict, as it does when the checker exceeds one. A file that cannot be loaded is a usage error.
 pub fn read(found: &Found, spec: &CheckSpec) -> Result<Result<Parsed, Box<Refused>>> {
+    let unknown = |message| Error::Undecided(UnknownKind::Limit, message).into();
+    if let Origin::LargeArchive = found.origin {
+        return Err(unknown(format!(
+            "{}: its files are larger than the memory limit. Unpack it first, or raise \
+             --memory-limit",
+            found.name()
+        )));
+    }
     let options =
         ReadOptions { memory_limit_bytes: Some(memory_limit_bytes(spec)), ..spec.read.clone() };
     let (sender, receiver) = mpsc::channel();
@@ -67,7 +83,6 @@ pub fn read(found: &Found, spec: &CheckSpec) -> Result<Result<Parsed, Box<Refuse
             Err(error) => Err(Box::new(Refused { error, input })),
         }));
     })?;
-    let unknown = |message| Error::Undecided(UnknownKind::Limit, message).into();
     match receiver.recv_timeout(time_limit(spec).max(MIN_READING_TIME)) {
         Ok(Ok(read)) => Ok(read),
         Ok(Err(error @ ReadError::TooLarge { .. })) => Err(unknown(error.to_string())),

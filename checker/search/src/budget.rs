@@ -5,8 +5,8 @@
 //! about every thousand steps, and whether memory is left before it allocates. An exhausted budget
 //! gives the verdict *unknown*, never *valid*.
 //!
-//! Memory is self-reported, not measured by an allocator: searches count their memo tables, stacks
-//! and interned states. The limit applies to the sum over all partitions searched concurrently.
+//! Searches count their memo tables, stacks and interned states. The memory limit applies to the
+//! sum over all partitions searched concurrently, and to what the caller measures, if it does.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -19,6 +19,9 @@ pub struct Budget<'a> {
     pub time: Option<(&'a (dyn Fn() -> Duration + Sync), Duration)>,
     /// Maximum memory held by all searches together.
     pub memory_limit_bytes: Option<usize>,
+    /// A function that returns the bytes which the whole process holds. If there is one, the memory
+    /// limit applies to those too.
+    pub memory_gauge: Option<fn() -> usize>,
     /// Cancellation flag. Once it is set, the check soon ends as *unknown*.
     pub cancelled: Option<&'a AtomicBool>,
 }
@@ -130,8 +133,11 @@ impl<'a> Meter<'a> {
 
     /// Fails if allocating `more_bytes` would exceed the limit. Reserves nothing.
     pub fn check_memory(&self, more_bytes: usize) -> Result<(), Exhausted> {
+        let measured_bytes = self.budget.memory_gauge.map_or(0, |gauge| gauge());
         match self.budget.memory_limit_bytes {
-            Some(limit) if self.held_bytes().saturating_add(more_bytes) > limit => {
+            Some(limit)
+                if self.held_bytes().max(measured_bytes).saturating_add(more_bytes) > limit =>
+            {
                 Err(Exhausted::Memory(limit))
             }
             _ => Ok(()),

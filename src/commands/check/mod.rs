@@ -1,6 +1,7 @@
 //! `labrys check`: checks recorded histories.
 
 mod options;
+mod progress;
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
@@ -15,8 +16,10 @@ use labrys_checker::CheckSpec;
 use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_config::error::ErrorKind;
 use labrys_config::files::write_file;
+use labrys_import::allocator::confine;
 use labrys_import::{
-    Check, Checked, Content, Found, command, files_argument, find, memory_limit_bytes, name_of,
+    Check, Checked, Content, Found, Histories, command, files_argument, find, hard_limit_bytes,
+    memory_limit_bytes, name_of,
 };
 use labrys_reports::ci::Suite;
 use labrys_reports::{
@@ -24,16 +27,17 @@ use labrys_reports::{
 };
 use labrys_sanitize::shell;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::exit::{self, Failure, Outcome};
 use crate::output::print_json;
 use crate::pipeline::{Pipeline, after_writing};
 pub use options::Arguments;
 use options::Files;
+use progress::{Finished, Progress, Step};
 
 /// The result for one history. It has either a verdict or an error.
-#[derive(Default, Serialize, JsonSchema)]
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "FileResult")]
 pub(crate) struct Row {
     /// The path of the history.
@@ -53,14 +57,9 @@ pub(crate) struct Row {
     operations: usize,
     /// The duration of reading and checking.
     milliseconds: f64,
-    #[serde(skip)]
-    code: u8,
     /// What was doubtful about the file.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
-    /// This history's section of the `--counterexamples` page.
-    #[serde(skip)]
-    counterexample: Option<String>,
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
@@ -80,7 +79,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     }
     Pipeline::run(&arguments.outputs, |pipeline| {
         let histories = histories.map_err(Failure::usage)?;
-        check_all(&histories.found, arguments, pipeline)
+        check_all(&histories, arguments, pipeline)
     })
 }
 
@@ -90,7 +89,11 @@ fn is_among(page: &Path, files: &[PathBuf]) -> bool {
     files.iter().any(|file| file.canonicalize().is_ok_and(|file| file == page))
 }
 
-fn check_all(found: &[Found], arguments: &Arguments, pipeline: &mut Pipeline<'_>) -> Outcome {
+fn check_all(all: &Histories, arguments: &Arguments, pipeline: &mut Pipeline<'_>) -> Outcome {
+    let saved = arguments.saved_progress.as_deref().map(Progress::take).transpose()?;
+    let (progress, suites) = saved.unwrap_or_default();
+    suites.into_iter().for_each(|suite| pipeline.add(suite));
+    let found = &all.found;
     arguments.load_model().map_err(Failure::usage)?;
     let histories = if arguments.files == Some(Files::Joined) {
         vec![Found::joined(found)]
@@ -112,14 +115,25 @@ fn check_all(found: &[Found], arguments: &Arguments, pipeline: &mut Pipeline<'_>
         linearization: arguments.linearization,
         unknown_fields: RefCell::default(),
     };
-    if arguments.files.is_none() {
-        check.refuse_possible_parts(found).map_err(Failure::of)?;
+    let mut session = Session {
+        check: &check,
+        arguments,
+        pipeline,
+        progress,
+        limit_bytes: hard_limit_bytes(&arguments.spec(CheckSpec::default())),
+        temporary: all.temporary_directories(),
+    };
+    // After a restart, the comparison is known to have passed.
+    if arguments.files.is_none() && !matches!(session.progress.exceeded, Some(Step::Checking(..))) {
+        let compare = || check.refuse_possible_parts(found);
+        session.confined(Step::Comparing, "comparing the files", compare).map_err(Failure::of)?;
     }
-    let is_alone = histories.len() == 1;
-    let rows_of = |found| check_and_show(&check, found, is_alone, arguments, pipeline);
-    let rows: Vec<Row> = histories.iter().flat_map(rows_of).collect();
+    for (position, found) in histories.iter().enumerate() {
+        session.check_and_show(position, found, histories.len() == 1);
+    }
+    let rows = session.progress.finished;
     if arguments.json {
-        print_json(&rows)?;
+        print_json(&rows.iter().map(|finished| &finished.row).collect::<Vec<_>>())?;
     }
     if rows.len() > 1 {
         print!("{}", totals(&rows));
@@ -129,7 +143,7 @@ fn check_all(found: &[Found], arguments: &Arguments, pipeline: &mut Pipeline<'_>
     }
     // This comes last, so that the verdicts are printed even if the page cannot be written.
     let written = match &arguments.counterexamples {
-        Some(page) if rows.iter().any(|row| row.verdict.is_some()) => {
+        Some(page) if rows.iter().any(|one| one.row.verdict.is_some()) => {
             write_counterexamples(page, arguments, &rows)
         }
         Some(_) | None => Ok(()),
@@ -137,11 +151,12 @@ fn check_all(found: &[Found], arguments: &Arguments, pipeline: &mut Pipeline<'_>
     after_writing(written, Ok(worst_code(&rows)))
 }
 
-fn worst_code(rows: &[Row]) -> u8 {
+fn worst_code(rows: &[Finished]) -> u8 {
     let has_violation = rows.iter().any(|row| row.code == exit::of(Validity::Invalid));
     // The report of another part, which could not be written, must not hide the violation.
-    let hides_violation =
-        |row: &&Row| has_violation && row.verdict.is_some() && row.code == exit::ENVIRONMENT;
+    let hides_violation = |one: &&Finished| {
+        has_violation && one.row.verdict.is_some() && one.code == exit::ENVIRONMENT
+    };
     let codes = rows.iter().filter(|row| !hides_violation(row)).map(|row| row.code);
     codes.max_by_key(|code| severity(*code)).unwrap_or(exit::USAGE)
 }
@@ -192,69 +207,101 @@ fn with_spinner<T>(name: String, work: impl FnOnce(&ProgressBar) -> T) -> T {
     })
 }
 
-/// Checks a history, or each of its parts, and prints the result: in one line unless it is alone.
-fn check_and_show(
-    check: &Check<'_>,
-    found: &Found,
-    is_alone: bool,
-    arguments: &Arguments,
-    pipeline: &mut Pipeline<'_>,
-) -> Vec<Row> {
-    let started = Instant::now();
-    let mut warnings = Vec::new();
-    let checked = with_spinner(found.name(), |spinner| {
-        check.history(found, |read| {
-            warnings.extend(read.warnings.iter().map(labrys_sanitize::text::line));
-            spinner.set_message(format!(
-                "checking {} operations",
-                read.history.each_operation().len()
-            ));
-        })
-    });
-    if is_alone {
-        warnings.iter().for_each(|warning| warning!("{warning}"));
-    }
-    let checked = match checked {
-        Ok(Content::Checked(checked)) => Ok(*checked),
-        Ok(Content::Parts(parts)) => {
-            let rows_of = |part| check_and_show(check, part, false, arguments, pipeline);
-            return parts.iter().flat_map(rows_of).collect();
+/// The state of one `labrys check`.
+struct Session<'a, 'p> {
+    check: &'a Check<'a>,
+    arguments: &'a Arguments,
+    pipeline: &'a mut Pipeline<'p>,
+    progress: Progress,
+    limit_bytes: usize,
+    /// The directories with the contents of archives.
+    temporary: Vec<PathBuf>,
+}
+
+impl Session<'_, '_> {
+    /// Does the `work` of a step within the memory limit. `name` begins the message if it needs more.
+    fn confined<T>(
+        &self,
+        step: Step,
+        name: &str,
+        work: impl FnOnce() -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        if self.progress.exceeded == Some(step) {
+            let limit_mib = memory_limit_bytes(&self.arguments.spec(CheckSpec::default())) >> 20;
+            let message = format!(
+                "{name} needs more than the memory limit of {limit_mib} MiB. Raise --memory-limit"
+            );
+            return Err(labrys_import::Error::Undecided(UnknownKind::Limit, message).into());
         }
-        Err(error) => Err(Failure::of(error)),
-    };
-    let mut row = Row {
-        file: name_of(&found.names),
-        part: found.part(),
-        milliseconds: started.elapsed().as_secs_f64() * 1e3,
-        warnings,
-        ..Row::default()
-    };
-    let shown = checked.and_then(|checked| {
-        let shown = show(&mut row, found, &checked, is_alone, arguments, pipeline);
-        row.verdict = Some(checked.verdict);
-        // A large history has millions of small allocations. Nothing needs to wait until they are
-        // freed.
-        let _ = std::thread::Builder::new().spawn(move || drop(checked.read));
-        after_writing(shown, Ok(row.code))
-    });
-    if let Err(failure) = shown {
-        let message = failure.message();
-        let first_line = message.lines().next().unwrap_or_default();
-        eprintln!("labrys: {}", if is_alone { &message } else { first_line });
-        if let ErrorKind::Undecided(kind) = ErrorKind::of(&failure.error) {
-            row.unknown_kind = Some(kind);
-        }
-        pipeline.add(Suite::failed(&found.name(), &message));
-        row.code = failure.code;
-        row.error = row.verdict.is_none().then_some(message);
+        let Session { progress, temporary, .. } = self;
+        let suites = self.pipeline.suites();
+        confine(self.limit_bytes, || progress.restart(step, suites, temporary), work)
     }
-    vec![row]
+
+    /// Checks a history, or each of its parts, and prints the result: in one line unless it is alone.
+    fn check_and_show(&mut self, position: usize, found: &Found, is_alone: bool) {
+        let step = Step::Checking(position, found.part());
+        if self.progress.has_finished(step) {
+            return;
+        }
+        let started = Instant::now();
+        let mut warnings = Vec::new();
+        let checked = with_spinner(found.name(), |spinner| {
+            self.confined(step, &format!("{}: reading and checking it", found.name()), || {
+                self.check.history(found, |read| {
+                    warnings.extend(read.warnings.iter().map(labrys_sanitize::text::line));
+                    let count = read.history.each_operation().len();
+                    spinner.set_message(format!("checking {count} operations"));
+                })
+            })
+        });
+        if is_alone {
+            warnings.iter().for_each(|warning| warning!("{warning}"));
+        }
+        let checked = match checked {
+            Ok(Content::Checked(checked)) => Ok(*checked),
+            Ok(Content::Parts(parts)) => {
+                return parts.iter().for_each(|part| self.check_and_show(position, part, false));
+            }
+            Err(error) => Err(Failure::of(error)),
+        };
+        let row = Row {
+            file: name_of(&found.names),
+            part: found.part(),
+            milliseconds: started.elapsed().as_secs_f64() * 1e3,
+            warnings,
+            ..Row::default()
+        };
+        let mut finished = Finished { step, row, code: 0, counterexample: None };
+        let shown = checked.and_then(|checked| {
+            let shown =
+                show(&mut finished, found, &checked, is_alone, self.arguments, self.pipeline);
+            finished.row.verdict = Some(checked.verdict);
+            if is_alone {
+                // Freeing millions of small allocations takes long, and no later history needs them.
+                std::mem::forget(checked.read);
+            }
+            after_writing(shown, Ok(finished.code))
+        });
+        if let Err(failure) = shown {
+            let message = failure.message();
+            let first_line = message.lines().next().unwrap_or_default();
+            eprintln!("labrys: {}", if is_alone { &message } else { first_line });
+            if let ErrorKind::Undecided(kind) = ErrorKind::of(&failure.error) {
+                finished.row.unknown_kind = Some(kind);
+            }
+            self.pipeline.add(Suite::failed(&found.name(), &message));
+            finished.code = failure.code;
+            finished.row.error = finished.row.verdict.is_none().then_some(message);
+        }
+        self.progress.finished.push(finished);
+    }
 }
 
 /// Prints a verdict, fills in its row, and writes its report if one was requested. Does the rest
 /// even if that fails.
 fn show(
-    row: &mut Row,
+    finished: &mut Finished,
     found: &Found,
     checked: &Checked,
     is_alone: bool,
@@ -265,7 +312,9 @@ fn show(
     let history = &read.history;
     let paths = &found.names;
     let _notation = history.notation().enter();
-    (row.operations, row.code) = (history.each_operation().len(), exit::of(verdict.validity));
+    finished.code = exit::of(verdict.validity);
+    let row = &mut finished.row;
+    row.operations = history.each_operation().len();
     let run = RunDescription {
         history: if read.lines_are_events { row.file.clone() } else { String::new() },
         name: found.name(),
@@ -297,7 +346,7 @@ fn show(
         print!("{}", linearizations(verdict, history));
     }
     if arguments.counterexamples.is_some() {
-        row.counterexample = counterexample_section(checked, &paths[0]);
+        finished.counterexample = counterexample_section(checked, &paths[0]);
     }
     if !is_alone {
         page.iter().for_each(|page| println!("report  {}", page.display()));
@@ -327,7 +376,11 @@ fn counterexample_section(checked: &Checked, file: &Path) -> Option<String> {
     })
 }
 
-fn write_counterexamples(page: &Path, arguments: &Arguments, rows: &[Row]) -> anyhow::Result<()> {
+fn write_counterexamples(
+    page: &Path,
+    arguments: &Arguments,
+    rows: &[Finished],
+) -> anyhow::Result<()> {
     let mut text = format!(
         "# Minimal counterexamples\n\n\
          Made by `labrys check FILES{} --counterexamples {}`. Each section shows a few operations \
@@ -346,15 +399,15 @@ fn write_counterexamples(page: &Path, arguments: &Arguments, rows: &[Row]) -> an
 }
 
 /// Counts the verdicts of several histories, and states their caveats once.
-fn totals(rows: &[Row]) -> String {
-    let verdicts = || rows.iter().flat_map(|row| &row.verdict);
+fn totals(rows: &[Finished]) -> String {
+    let verdicts = || rows.iter().flat_map(|one| &one.row.verdict);
     let count = |name| verdicts().filter(|verdict| verdict.validity.name() == name).count();
     let [valid, invalid, unknown] = ["valid", "invalid", "unknown"].map(count);
     let unchecked = rows.len() - verdicts().count();
     let mut text =
         format!("{valid} valid, {invalid} invalid, {unknown} unknown, {unchecked} not checked\n");
     let caveats: [(_, BTreeSet<&String>); 3] = [
-        ("warning", rows.iter().flat_map(|row| &row.warnings).collect()),
+        ("warning", rows.iter().flat_map(|one| &one.row.warnings).collect()),
         ("assumed", verdicts().flat_map(|verdict| &verdict.assumptions).collect()),
         ("not checked", verdicts().flat_map(|verdict| &verdict.not_checked).collect()),
     ];
@@ -363,7 +416,7 @@ fn totals(rows: &[Row]) -> String {
     }
     let worst =
         rows.iter().filter(|row| row.code != 0).min_by_key(|row| Reverse(severity(row.code)));
-    if let Some(number) = worst.and_then(|row| row.part) {
+    if let Some(number) = worst.and_then(|one| one.row.part) {
         text += &format!("next    add --part {number} for the details\n");
     } else if valid < rows.len() {
         text += "next    check one of them alone for the details\n";

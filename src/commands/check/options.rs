@@ -127,9 +127,13 @@ pub struct Arguments {
     /// Time for reading and checking one history, after which the verdict is unknown [default: 60s]
     #[arg(long, value_name = "DURATION", value_parser = milliseconds)]
     check_time_limit: Option<u64>,
-    /// Memory for reading and checking one history, in MiB [default: half of the machine's memory]
+    /// Memory for reading and checking one history, in MiB, beyond which the verdict is unknown
+    /// [default: half of the machine's memory]
     #[arg(long, value_name = "MIB", hide_short_help = true)]
     memory_limit: Option<u64>,
+    /// File in which this command has saved its results, before it executed itself again
+    #[arg(long, value_name = "FILE", hide = true)]
+    pub saved_progress: Option<PathBuf>,
     /// What your system guarantees for each key; rw-register uses it to order the key's versions.
     /// One of: nothing, writes-follow-reads, sequential-keys or linearizable-keys [default:
     /// writes-follow-reads]

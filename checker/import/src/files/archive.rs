@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::path::Path;
 
-use anyhow::{bail, ensure};
+use anyhow::bail;
 use flate2::bufread::DeflateDecoder;
 use labrys_history::{File, read_start};
 use rawzip::{CompressionMethod, ZipArchive};
@@ -11,39 +11,42 @@ use tempfile::TempDir;
 
 use super::has_extension;
 
-use crate::archive::Extractor;
+use crate::archive::{Extractor, TooLarge};
 
 /// Returns whether `path` is a file with the name of an archive.
 pub fn is_archive(path: &Path) -> bool {
     has_extension(path, &["tar", "tgz", "tzst", "zip"]) && path.is_file()
 }
 
-/// Returns a temporary directory with the files of `archive`. Fails if they take more than
+/// Returns a temporary directory with the files of `archive`, or `None` if they take more than
 /// `limit_bytes`.
-pub fn extract(archive: &File, limit_bytes: usize) -> anyhow::Result<TempDir> {
+pub fn extract(archive: &File, limit_bytes: usize) -> anyhow::Result<Option<TempDir>> {
     let bytes = read_start(archive, limit_bytes)?;
+    if bytes.len() > limit_bytes {
+        return Ok(None);
+    }
     let directory = tempfile::tempdir()?;
     let mut target = Extractor {
         directory: directory.path(),
         left_bytes: limit_bytes as u64,
-        too_large: TOO_LARGE,
+        too_large: "the archive is too large",
     };
-    ensure!(bytes.len() <= limit_bytes, TOO_LARGE);
-    if bytes.starts_with(b"PK") && has_extension(&archive.path, &["zip"]) {
-        write_zip(&mut target, &bytes)?;
+    let written = if bytes.starts_with(b"PK") && has_extension(&archive.path, &["zip"]) {
+        write_zip(&mut target, &bytes)
     } else if bytes.get(257..).is_some_and(|header| header.starts_with(b"ustar")) {
-        target.write_tar(&bytes)?;
+        target.write_tar(&bytes)
     } else {
         bail!(
             "expected a zip archive, or a tar archive that may be compressed with gzip or zstd. \
              Unpack it first"
         );
+    };
+    match written {
+        Ok(()) => Ok(Some(directory)),
+        Err(error) if error.is::<TooLarge>() => Ok(None),
+        Err(error) => Err(error),
     }
-    Ok(directory)
 }
-
-const TOO_LARGE: &str =
-    "its files are larger than the memory limit. Unpack it first, or raise --memory-limit";
 
 fn write_zip(target: &mut Extractor<'_>, bytes: &[u8]) -> anyhow::Result<()> {
     let archive = ZipArchive::from_slice(bytes)?;

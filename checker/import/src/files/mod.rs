@@ -53,6 +53,8 @@ pub enum Origin {
     Labrys(StoredRun),
     Jepsen(JepsenRun),
     EtcdReport,
+    /// Unknown, because it is in an archive that is too large to unpack.
+    LargeArchive,
 }
 
 impl Found {
@@ -97,7 +99,7 @@ impl Found {
             Origin::EtcdReport => {
                 Some(format!("{name}: the watches and the servers' data are not checked"))
             }
-            Origin::Unknown | Origin::Labrys(_) => None,
+            Origin::Unknown | Origin::Labrys(_) | Origin::LargeArchive => None,
         }
     }
 
@@ -105,7 +107,9 @@ impl Found {
     pub fn stored_spec(&self) -> anyhow::Result<CheckSpec> {
         match &self.origin {
             Origin::Labrys(run) => run.read_spec(),
-            Origin::Unknown | Origin::Jepsen(_) | Origin::EtcdReport => Ok(CheckSpec::default()),
+            Origin::Unknown | Origin::Jepsen(_) | Origin::EtcdReport | Origin::LargeArchive => {
+                Ok(CheckSpec::default())
+            }
         }
     }
 }
@@ -132,7 +136,7 @@ pub fn find(paths: &[PathBuf], limit_bytes: usize) -> anyhow::Result<Histories> 
     for path in paths {
         let file = match path.ancestors().find(|archive| archive::is_archive(archive)) {
             Some(archive) => {
-                let directory = histories.extract(&File::at(archive))?;
+                let Some(directory) = histories.extract(&File::at(archive))? else { continue };
                 File { name: path.clone(), path: directory.path.join(path.strip_prefix(archive)?) }
             }
             None => File::at(path),
@@ -164,12 +168,23 @@ fn origin_of(file: &File) -> anyhow::Result<Origin> {
 }
 
 impl Histories {
-    fn extract(&mut self, archive: &File) -> anyhow::Result<File> {
+    /// Returns the directories that are removed when this is dropped.
+    pub fn temporary_directories(&self) -> Vec<PathBuf> {
+        self.extracted.iter().map(|directory| directory.path().to_owned()).collect()
+    }
+
+    /// Returns the directory with the contents of `archive`. If it is too large, adds it as a history
+    /// that cannot be checked, so that the others still are.
+    fn extract(&mut self, archive: &File) -> anyhow::Result<Option<File>> {
         let directory = archive::extract(archive, self.limit_bytes)
             .with_context(|| format!("unpacking {}", archive.name.display()))?;
+        let Some(directory) = directory else {
+            self.found.push(Found::single(archive.clone(), Origin::LargeArchive));
+            return Ok(None);
+        };
         let path = directory.path().to_owned();
         self.extracted.push(directory);
-        Ok(File { name: archive.name.clone(), path })
+        Ok(Some(File { name: archive.name.clone(), path }))
     }
 
     /// Adds the histories below a directory that the command line names.
@@ -236,8 +251,9 @@ impl Histories {
                 && !self.extracted.iter().any(|outer| entry.path.starts_with(outer.path()))
             {
                 // An archive in an archive stays packed, since it could contain itself.
-                let contents = self.extract(entry)?;
-                self.search(&contents)?;
+                if let Some(contents) = self.extract(entry)? {
+                    self.search(&contents)?;
+                }
             } else {
                 self.found.push(Found::single(entry.clone(), Origin::Unknown));
             }

@@ -65,7 +65,9 @@ fn render_live(directory: &RunDirectory) -> anyhow::Result<String> {
     let config = directory.read_config()?;
     let has_events = std::fs::metadata(directory.history()).is_ok_and(|file| file.len() > 0);
     let history = if has_events {
-        read_history(directory.history(), &ReadOptions::default())?.history
+        let memory_limit_bytes = Some(memory_budget_bytes());
+        let options = ReadOptions { memory_limit_bytes, ..ReadOptions::default() };
+        read_history(directory.history(), &options)?.history
     } else {
         History::default()
     };
