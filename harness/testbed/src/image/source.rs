@@ -1,5 +1,6 @@
 //! [`Source`]: where an image comes from, and the tools that copy it.
 
+use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -32,18 +33,18 @@ impl Source {
     pub fn parse(reference: &str, directory: &Path) -> Result<Source> {
         let file =
             ARCHIVES.iter().find_map(|format| reference.strip_prefix(format)?.strip_prefix(':'));
-        let is_archive =
-            [".tar", ".tar.gz", ".tgz"].iter().any(|ending| reference.ends_with(ending));
+        let in_registry = reference.strip_prefix("docker://");
+        let is_archive = in_registry.is_none()
+            && [".tar", ".tar.gz", ".tgz"].iter().any(|ending| reference.ends_with(ending));
         if let Some(file) = file.or(is_archive.then_some(reference)) {
             return Ok(Source::Archive(labrys_simulator::places::real_path(&std::path::absolute(
                 directory.join(file),
             )?)));
         }
-        let in_registry = reference.strip_prefix("docker://");
         let name = in_registry.unwrap_or(reference);
         ensure!(
-            name.starts_with(|c: char| c.is_ascii_alphanumeric())
-                && name.chars().all(|c| c.is_ascii_alphanumeric() || "./:_-@".contains(c)),
+            name.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '[')
+                && name.chars().all(|c| c.is_ascii_alphanumeric() || "./:_-@[]".contains(c)),
             "use the name of an image, such as `my-db:7`, or the path of a .tar file"
         );
         Ok(if in_registry.is_some() { Source::Registry } else { Source::Named }(name.to_owned()))
@@ -85,7 +86,8 @@ impl Source {
             command
         };
         let copy = |from: &str, options: &[&str]| {
-            let common = ["copy", "--quiet", "--remove-signatures"];
+            // umoci 0.4 cannot unpack layers that are compressed with zstd.
+            let common = ["copy", "--quiet", "--remove-signatures", "--dest-compress-format=gzip"];
             run(tool("skopeo").args(common).args(options).args([from, &format!("oci:{LAYOUT}")]))
         };
         match self {
@@ -103,7 +105,7 @@ impl Source {
             }
             Source::Registry(name) | Source::Named(name) => {
                 let plain_http = is_on_loopback(name).then_some("--src-tls-verify=false");
-                copy(&format!("docker://{name}"), plain_http.as_slice())?
+                copy(&format!("docker://{}", without_needless_tag(name)), plain_http.as_slice())?
             }
         };
         let config =
@@ -123,8 +125,22 @@ impl Source {
 /// Returns whether the name's registry is on this machine. Like Docker, we require TLS only from
 /// remote registries.
 fn is_on_loopback(name: &str) -> bool {
-    let host = name.split_once('/').and_then(|(registry, _)| registry.split(':').next());
-    matches!(host, Some("localhost" | "127.0.0.1"))
+    let Some((registry, _)) = name.split_once('/') else { return false };
+    let host = match registry.strip_prefix('[') {
+        Some(bracketed) => bracketed.split(']').next(),
+        None => registry.split(':').next(),
+    };
+    host.is_some_and(|host| {
+        host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    })
+}
+
+/// Removes the tag from `NAME:TAG@DIGEST`. Docker ignores it, and skopeo refuses it.
+fn without_needless_tag(name: &str) -> String {
+    let Some((tagged, digest)) = name.split_once('@') else { return name.to_owned() };
+    // A colon before a slash is that of the registry's port.
+    let untagged = tagged.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
+    format!("{}@{digest}", untagged.map_or(tagged, |(repository, _)| repository))
 }
 
 /// Runs a tool, and returns its standard output. If the tool fails, the error quotes the last line
@@ -160,8 +176,16 @@ mod tests {
     }
 
     #[test]
+    fn a_digest_replaces_the_tag() {
+        let names = ["db:7@sha256:0f", "a:5000/db:7@sha256:0f", "a:5000/db@sha256:0f", "db:7"];
+        let expected = ["db@sha256:0f", "a:5000/db@sha256:0f", "a:5000/db@sha256:0f", "db:7"];
+        assert_eq!(names.map(without_needless_tag), expected);
+    }
+
+    #[test]
     fn only_a_registry_on_loopback_may_lack_tls() {
         assert!(is_on_loopback("localhost:5000/db") && is_on_loopback("127.0.0.1/db:1"));
+        assert!(is_on_loopback("127.0.0.2:5000/db") && is_on_loopback("[::1]:5000/db"));
         assert!(!is_on_loopback("localhost.example.com/db") && !is_on_loopback("localhost:5000"));
     }
 }
