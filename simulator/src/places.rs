@@ -27,6 +27,40 @@ pub(crate) fn original(path: &Path) -> Option<PathBuf> {
     rebased(path, Path::new(COPY), Path::new(HERE)).filter(|original| original.exists())
 }
 
+/// The directory with two links for each copy that a container has: `N/source` and `N/target`.
+const COPIES_IN_CONTAINERS: &str = "/run/labrys-files/copies";
+
+/// Tells the supervisor, if there is one, that a container has a copy of `source` at `target`. What
+/// it reads there then counts among the run's programs.
+pub fn declare_copy(source: &Path, target: &Path) -> std::io::Result<()> {
+    if !is_in_sandbox() {
+        return Ok(());
+    }
+    std::fs::create_dir_all(COPIES_IN_CONTAINERS)?;
+    for copy in numbered_copies() {
+        // Another node may be declaring one.
+        match std::fs::create_dir(&copy) {
+            Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => continue,
+            created => created?,
+        }
+        std::os::unix::fs::symlink(source.canonicalize()?, copy.join("source"))?;
+        return std::os::unix::fs::symlink(target, copy.join("target"));
+    }
+    unreachable!("the numbers do not end")
+}
+
+fn numbered_copies() -> impl Iterator<Item = PathBuf> {
+    (0_u64..).map(|number| Path::new(COPIES_IN_CONTAINERS).join(number.to_string()))
+}
+
+/// Returns the files of which some container has a [copy](declare_copy) at `path`.
+pub(crate) fn copied_from(path: &Path) -> impl Iterator<Item = PathBuf> {
+    numbered_copies().take_while(|copy| copy.exists()).filter_map(move |copy| {
+        let [source, target] = ["source", "target"].map(|name| copy.join(name).read_link().ok());
+        rebased(path, &target?, &source?).filter(|original| original.is_file())
+    })
+}
+
 /// A link to the real path of [`HERE`].
 pub(crate) const ORIGIN: &str = "/run/labrys-files/origin";
 

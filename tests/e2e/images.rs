@@ -230,6 +230,15 @@ fn images_come_from_a_registry_or_a_local_engine_and_are_cached() {
     project
         .labrys("system pull .")
         .expect_one_clear_error(ENVIRONMENT, &["/db:2`: skopeo: ", "manifest unknown"]);
+    // The digest counts, and not the tag. Its layers are compressed with zstd.
+    project.shell(&format!(
+        "skopeo copy -q --dest-compress-format zstd oci:layout:db oci:zstd:db
+         skopeo copy -q --preserve-digests --digestfile digest --dest-tls-verify=false oci:zstd:db \
+             docker://{address}/zstd:1
+         skopeo inspect --raw --tls-verify=false docker://{address}/zstd:1 | grep tar+zstd"
+    ));
+    project.describe(&format!("image = '{address}/zstd:2@{}'", project.read("digest")));
+    project.labrys("system pull .").expect_code(0);
     project.describe(&format!("image = '{address}/db:1'"));
     project.labrys("system pull .").expect_code(0);
     drop(registry);
@@ -484,4 +493,62 @@ exec sleep 600"#;
             .expect_code(code)
             .expect_words(&[words]);
     }
+}
+
+#[test]
+fn a_built_service_gets_its_references_and_cannot_change_this_machine() {
+    const COMPOSE: &str = r#"
+services:
+  api:
+    build: app
+    command: sh serve.sh '{port}' ${WORDS}
+    env_file: api.env
+    environment: [ELSEWHERE, "TOKEN=${TOKEN}"]
+    volumes: ["./uploads:/usr/src/uploads", "data:/var/lib/api"]
+    healthcheck: { test: rm -rf $HOME/uploads }
+"#;
+    // It ends early unless it can write where a container can.
+    const SERVE: &str = r#"
+rm -rf "$HOME/uploads"/* "$HOME/app/kept" "$ELSEWHERE"/*
+mount -o remount,bind,rw "$HOME"; touch "$HOME/new" "/proc/1/root$HOME/new"
+set -e
+echo changed > kept; rm /usr/src/uploads/invoice -f
+touch /tmp/a /var/log/a /var/lib/api/a /a
+[ "$# $* $TOKEN $KEY" = "3 {port} hunter1 x hunter2 {data}-hunter3" ]
+echo served; exec sleep 600"#;
+    let project = Project(tempfile::tempdir().unwrap());
+    // A container has its own /tmp, but it sees this directory.
+    let elsewhere = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    fs::write(elsewhere.path().join("kept"), "original").unwrap();
+    project.shell("mkdir app uploads; printf original | tee app/kept uploads/invoice");
+    project.write("compose.yaml", COMPOSE);
+    project.write("app/Dockerfile", "FROM debian\nWORKDIR /usr/src/app\nCOPY . .");
+    project.write("app/serve.sh", SERVE);
+    project.write("api.env", "KEY={data}-hunter3");
+    project.write(".env", &format!("WORDS=hunter1 x\nELSEWHERE={}", elsewhere.path().display()));
+    project.labrys("system new db --from compose.yaml").expect_code(0);
+    let labrys = |arguments: &str| {
+        let mut command = Command::new(binary("labrys"));
+        command.env("TOKEN", "hunter2");
+        project.run(command, arguments)
+    };
+    project.write("faults.toml", &POWER_CUT.replace("1000", "200"));
+    let options = "--system db --seed 1 --workload none --faults faults.toml --time-limit 1s";
+    let expect_served = |finished: Finished| {
+        assert!(project.read("labrys-runs/latest/nodes/api/db.log").ends_with("served\n"));
+        assert!(!finished.stdout.contains("hunter") && !finished.stderr.contains("hunter"));
+        project.shell("! grep -r hunter db labrys-runs");
+    };
+    expect_served(labrys(&format!("test {options}")).expect_code(0));
+    expect_served(labrys(&format!("sim {options}")).expect_code(0));
+    project.write("app/serve.sh", &format!("{SERVE} # fixed"));
+    labrys("sim labrys-runs/latest/test.toml").expect_words(&["./app/serve.sh has changed"]);
+
+    project.shell("rm -r labrys-runs; echo '\nTOKEN=hunter2' >> .env");
+    project.shell("[ $(id -u) != 0 ] || chown -R 65534:65534 .");
+    expect_served(project.labrys_without_root(&format!("test {options}")).expect_code(0));
+    for file in [project.path().join("app/kept"), project.path().join("uploads/invoice")] {
+        assert_eq!(fs::read_to_string(file).unwrap(), "original");
+    }
+    assert!(elsewhere.path().join("kept").exists() && !project.path().join("new").exists());
 }

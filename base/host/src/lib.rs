@@ -22,6 +22,6 @@ pub use faketime::{
 };
 pub use host::{CLIENTS, Host, HostError, NETWORK_FILES};
 pub use network::{Firewall, SharedNetwork};
-pub use placeholders::{expand, variables_in};
+pub use placeholders::{escape, expand, variables_in};
 pub use process::{ProcessIdentity, ProcessState, Signal};
 pub use text_files::{FileSearch, TextFile};

@@ -70,9 +70,30 @@ pub fn expand<'v>(
     expanded + &text[copied..]
 }
 
+/// Returns a text that has no variable, and that [`expand`] turns into `text`.
+pub fn escape(text: &str) -> String {
+    let mut escaped = String::new();
+    let mut copied = 0;
+    for Placeholder { range, braces, .. } in placeholders(text) {
+        let (opening, closing) = ("{".repeat(braces), "}".repeat(braces));
+        escaped.extend([&text[copied..range.start], &opening, &text[range.clone()], &closing]);
+        copied = range.end;
+    }
+    escaped + &text[copied..]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn any_escaped_text_expands_to_itself() {
+        const PARTS: [&str; 4] = ["{", "}", "$", "a"];
+        for code in 0..PARTS.len().pow(8) {
+            let text: String = (0..8).map(|place| PARTS[code >> (2 * place) & 3]).collect();
+            assert_eq!(expand(&escape(&text), &[], |_| Some("value")), text);
+        }
+    }
 
     #[test]
     fn variables_expand_once_and_other_braces_stay() {

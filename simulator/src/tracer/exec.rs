@@ -47,7 +47,11 @@ pub fn prepare(world: &mut World, tid: Tid) -> Result<(), Error> {
     world.thread(tid).breakpoints = Breakpoints::default();
     world.timers.retain(|id, _| !matches!(*id, TimerId::Posix(process, _) if process == tid));
     world.note_program(program.as_ref());
-    world.charge_to_program(tid, &std::fs::read_link(&program).doing(PREPARING)?);
+    let path = std::fs::read_link(&program).doing(PREPARING)?;
+    if world.process_of(tid).trust == Trust::Container {
+        world.programs.extend(crate::places::copied_from(&path));
+    }
+    world.charge_to_program(tid, &path);
     let registers = sys::registers(tid).doing(PREPARING)?;
     let code = Memory(tid).word(registers.rip).doing(PREPARING)?;
     let mask = sys::swap_signal_mask(tid, u64::MAX).doing(PREPARING)?;

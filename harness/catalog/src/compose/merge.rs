@@ -4,6 +4,9 @@
 //! from 1, `{member}` replaces that number. Strings that differ in any other way become a variable
 //! of the role, with one value for each member.
 
+use std::rc::Rc;
+
+use labrys_host::expand;
 use toml::{Table, Value};
 
 use super::service::Service;
@@ -13,25 +16,57 @@ use super::service::Service;
 /// # Errors
 /// The name of a field that prevents the merge: it is `image` and differs, or it differs in more
 /// than the content of its strings. The name is `replicas` if one of several services has more than
-/// one replica.
-pub(super) fn merge(services: &[Service]) -> Result<Table, String> {
+/// one replica, and `include` if they are of several projects.
+pub(super) fn merge(services: &[Service<'_>]) -> Result<Table, String> {
     if let [only] = services {
         return Ok(only.fields.clone());
     }
     if services.iter().any(|service| service.replicas > 1) {
         return Err("replicas".to_owned());
     }
-    let mut variables = Table::new();
-    let tables: Vec<&Table> = services.iter().map(|service| &service.fields).collect();
-    let mut fields = merge_tables(&tables, &mut variables)?;
+    let is_apart = |service: &Service<'_>| !Rc::ptr_eq(&service.project, &services[0].project);
+    if services.iter().any(is_apart) && services.iter().any(|one| !one.references.is_empty()) {
+        return Err("include".to_owned());
+    }
+    // Each run merges these.
+    let resolved: Vec<Table> = services.iter().map(|service| service.resolved.clone()).collect();
+    merge_members(&resolved, 0)?;
+    let own: Vec<Table> = services.iter().map(|service| service.fields.clone()).collect();
+    let mut fields = merge_members(&own, 0)?;
     fields.insert("count".to_owned(), Value::Integer(services.len() as i64));
-    if !variables.is_empty() {
-        fields.insert("variables".to_owned(), variables.into());
+    Ok(fields)
+}
+
+/// Merges the fields of a role's members, as [`merge`] does. The role has `earlier` variables
+/// already, whose names must not be used again.
+pub(super) fn merge_members(members: &[Table], earlier: usize) -> Result<Table, String> {
+    let mut variables = Variables { values: Table::new(), earlier };
+    let mut fields = merge_tables(&members.iter().collect::<Vec<_>>(), &mut variables)?;
+    if !variables.values.is_empty() {
+        fields.insert("variables".to_owned(), variables.values.into());
     }
     Ok(fields)
 }
 
-fn merge_tables(tables: &[&Table], variables: &mut Table) -> Result<Table, String> {
+/// The variables of a role, which are numbered.
+struct Variables {
+    values: Table,
+    earlier: usize,
+}
+
+impl Variables {
+    /// Adds a variable for `field` with one value for each member, and returns its placeholder.
+    fn add(&mut self, field: &str, values: Vec<&str>) -> String {
+        let stem = field.to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+        let number = self.earlier + self.values.len() + 1;
+        let name = format!("{}-{number}", stem.trim_end_matches('-'));
+        let name = name.trim_start_matches('-');
+        self.values.insert(name.to_owned(), values.into());
+        format!("{{{name}}}")
+    }
+}
+
+fn merge_tables(tables: &[&Table], variables: &mut Variables) -> Result<Table, String> {
     let mut merged = Table::new();
     for field in tables.iter().flat_map(|table| table.keys()) {
         if !merged.contains_key(field) {
@@ -45,7 +80,11 @@ fn merge_tables(tables: &[&Table], variables: &mut Table) -> Result<Table, Strin
     Ok(merged)
 }
 
-fn merge_values(field: &str, values: &[&Value], variables: &mut Table) -> Result<Value, String> {
+fn merge_values(
+    field: &str,
+    values: &[&Value],
+    variables: &mut Variables,
+) -> Result<Value, String> {
     fn all<'a, T>(values: &[&'a Value], convert: fn(&'a Value) -> Option<T>) -> Option<Vec<T>> {
         values.iter().map(|value| convert(value)).collect()
     }
@@ -71,12 +110,7 @@ fn merge_values(field: &str, values: &[&Value], variables: &mut Table) -> Result
         return Err(field.to_owned());
     }
     let texts = all(values, Value::as_str).ok_or(field)?;
-    Ok(Value::from(with_member(&texts).unwrap_or_else(|| {
-        let stem = field.to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "-");
-        let name = format!("{}-{}", stem.trim_matches('-'), variables.len() + 1);
-        variables.insert(name.clone(), texts.into());
-        format!("{{{name}}}")
-    })))
+    Ok(Value::from(with_member(&texts).unwrap_or_else(|| variables.add(field, texts))))
 }
 
 /// Returns a template that yields each of `texts` when `{member}` is replaced by that text's
@@ -99,7 +133,11 @@ fn with_member(texts: &[&str]) -> Option<String> {
         }
     });
     let template: String = parts.collect();
-    let fits =
-        |(member, text): (usize, &&str)| template.replace("{member}", &member.to_string()) == *text;
+    // Beside a brace or a dollar sign, `{member}` may not be a variable.
+    let fits = |(member, text): (usize, &&str)| {
+        let member = member.to_string();
+        let fill = |text| expand(text, &[], |name| (name == "member").then_some(member.as_str()));
+        fill(&template) == fill(text)
+    };
     (1..).zip(texts).all(fits).then_some(template)
 }

@@ -4,14 +4,23 @@
 //! Each service becomes a role (module `service`). Numbered services, such as `db1` and `db2`,
 //! become the members of one role (module `merge`), so that faults treat them as a replication
 //! group. Compose settings that a description cannot express are reported in notes.
+//!
+//! Settings that refer to variables or env files stay as they are written, and each run resolves
+//! them (module `references`).
 
 mod dockerfile;
+mod env_file;
 mod installed;
 mod interpolate;
 mod merge;
+mod paths;
+mod project;
+mod references;
 mod service;
 #[cfg(test)]
 mod tests;
+mod words;
+mod yaml;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -19,12 +28,14 @@ use std::path::Path;
 
 use labrys_faults::types::is_reserved;
 use labrys_sort::SharedSort as _;
-use serde_yaml_ng::Value as Yaml;
 use toml::{Table, Value};
 
 use crate::description::Description;
-use interpolate::{Lookup, interpolate_all, parse_env_file};
-use service::{Context, Service};
+use interpolate::{Interpolator, Lookup, Occasion};
+use project::ComposeFile;
+pub(crate) use references::resolve;
+pub use references::{References, Resolved};
+use service::Service;
 
 /// Ports that identify a protocol with a built-in client.
 const PROTOCOL_PORTS: [(i64, &str); 2] = [(6379, "redis"), (2379, "etcd")];
@@ -75,14 +86,15 @@ pub struct Translation {
 }
 
 /// A role, and the services from which it was translated.
-struct Role {
+struct Role<'a> {
     name: String,
-    services: Vec<Service>,
+    services: Vec<Service<'a>>,
     fields: Table,
 }
 
 /// Translates `file` into a description that the caller will save in `directory`. Variables such as
-/// `${NAME}` are looked up in `environment` first, and then in the `.env` file beside `file`.
+/// `${NAME}` are looked up in `environment` first, and then in the `.env` file beside `file`. Their
+/// values guide the translation, but the description gets the references.
 ///
 /// # Errors
 /// The file cannot be read, is not YAML, or has no service that can run as a node.
@@ -94,25 +106,23 @@ pub fn translate(
     let absolute = |path: &Path| std::path::absolute(path).map_err(|error| error.to_string());
     let file = absolute(file)?;
     let directory = absolute(directory)?;
-    let project = file.parent().unwrap_or(&file);
-    let defaults =
-        parse_env_file(&std::fs::read_to_string(project.join(".env")).unwrap_or_default());
-    let lookup = |name: &str| environment(name).or_else(|| defaults.get(name).cloned());
-    let mut notes = Vec::new();
-    let compose = read(&file, &lookup, &mut notes)?;
-    let name = compose["name"]
-        .as_str()
-        .or(project.file_name().and_then(|name| name.to_str()))
-        .unwrap_or("system");
-    let context = Context { project, name, description: &directory, lookup: &lookup };
-    let mut services = services_of(&compose, &context, &mut notes)?;
-    let is_service =
-        installed::replace_images(&mut services, &compose["services"], &context, &mut notes);
+    let interpolator = Interpolator::new(Occasion::Import);
+    let compose = project::read(&file, environment, &interpolator)?;
+    let mut notes = notes_on_project(&compose, &file);
+    let mut services = services_of(&compose, &directory, &mut notes)?;
+    notes.splice(..0, interpolator.notes());
+    let is_service = installed::replace_images(&mut services, &mut notes);
     let mut roles = roles_of(services, &mut notes);
     set_order(&mut roles);
     let protocol = choose_clients(&mut roles, &mut notes);
-    let mut description = render(name, &client_of(protocol, &roles, is_service), &roles);
-    if let Err(error) = Description::parse(&description, Path::new(crate::embedded::DESCRIPTION)) {
+    let client = client_of(protocol, &roles, is_service);
+    let mut description = render(&compose.written_name, &client, &roles, &directory);
+    let resolve = |description: &mut Description| {
+        let interpolator = Interpolator::new(Occasion::Import);
+        references::resolve_with(description, &directory, environment, &interpolator)
+    };
+    let path = Path::new(crate::embedded::DESCRIPTION);
+    if let Err(error) = Description::parse_with(&description, path, resolve) {
         notes.push(error.to_string());
     }
     for note in &notes {
@@ -126,61 +136,57 @@ pub fn translate(
     })
 }
 
-fn read(file: &Path, lookup: Lookup<'_>, notes: &mut Vec<String>) -> Result<Yaml, String> {
-    let text = std::fs::read_to_string(file).map_err(|error| error.to_string())?;
-    let mut compose: Yaml = serde_yaml_ng::from_str(&text).map_err(|error| error.to_string())?;
-    // A YAML merge key (`<<`) can refer to a mapping that has a merge key itself. `apply_merge`
-    // resolves one level per call, so repeat it.
-    loop {
-        let before = compose.clone();
-        compose.apply_merge().map_err(|error| error.to_string())?;
-        if compose == before {
-            break;
+fn notes_on_project(compose: &ComposeFile<'_>, file: &Path) -> Vec<String> {
+    let mut notes = Vec::new();
+    for extension in ["override.yaml", "override.yml"] {
+        let other = file.with_extension(extension);
+        if other.exists() {
+            notes.push(format!(
+                "{} is not read. To add it, translate a file that has both in the `path` of an \
+                 `include`",
+                other.file_name().unwrap_or_default().display()
+            ));
         }
     }
-    let mut unset = BTreeSet::new();
-    interpolate_all(&mut compose, lookup, &mut unset);
-    notes.extend(
-        unset.iter().map(|name| format!("the variable `{name}` is not set, and became empty")),
-    );
-    if !compose["include"].is_null() {
-        notes.push(
-            "`include` is ignored. Translate the output of `docker compose config` instead"
-                .to_owned(),
-        );
-    }
-    if compose["networks"].as_mapping().is_some_and(|networks| networks.len() > 1) {
+    if compose.networks > 1 {
         notes.push("`networks`: all nodes share one network".to_owned());
     }
-    Ok(compose)
+    notes
 }
 
 /// Translates the services. One whose exit another service waits for is a job.
-fn services_of(
-    compose: &Yaml,
-    context: &Context<'_>,
+fn services_of<'a>(
+    compose: &ComposeFile<'a>,
+    directory: &Path,
     notes: &mut Vec<String>,
-) -> Result<Vec<Service>, String> {
-    let entries = compose["services"].as_mapping().ok_or("it has no `services`")?;
+) -> Result<Vec<Service<'a>>, String> {
+    if compose.services.is_empty() {
+        return Err("it has no `services`".to_owned());
+    }
     let mut services = Vec::new();
-    for (name, definition) in entries {
-        services.extend(Service::new(&service::text(name), definition, context, notes));
+    for (name, definition) in &compose.services {
+        let service = Service::new(name, definition, directory, notes);
+        services.extend(service.map_err(|problem| format!("`services.{name}`: {problem}"))?);
     }
     let awaited: BTreeSet<String> =
         services.iter().flat_map(|service| service.awaited_jobs.clone()).collect();
-    let mut users: BTreeMap<String, usize> = BTreeMap::new();
+    let mut users: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut shared = BTreeMap::new();
     for service in &services {
-        for (source, _) in &service.volume_sources {
-            *users.entry(source.clone()).or_default() += service.replicas;
+        for volume in &service.volumes {
+            let count = users.entry(&volume.source).or_default();
+            *count += service.replicas;
+            if *count > 1 {
+                shared.insert(volume.source.clone(), volume.label.clone());
+            }
         }
     }
     for service in &mut services {
         service.is_job |= awaited.contains(&service.name);
-        service.share_volumes(|source| users[source] > 1);
+        service.share_volumes(&shared);
     }
-    let shared = users.iter().filter(|(_, count)| **count > 1);
-    notes.extend(shared.map(|(source, _)| {
-        format!("the volume `{source}` is shared, so disk faults and power cuts do not reach it")
+    notes.extend(shared.values().map(|label| {
+        format!("the volume `{label}` is shared, so disk faults and power cuts do not reach it")
     }));
     if services.iter().all(|service| service.is_job) {
         return Err(format!("none of its services can run as a node. {}", notes.join("; ")));
@@ -188,7 +194,7 @@ fn services_of(
     Ok(services)
 }
 
-fn roles_of(services: Vec<Service>, notes: &mut Vec<String>) -> Vec<Role> {
+fn roles_of<'a>(services: Vec<Service<'a>>, notes: &mut Vec<String>) -> Vec<Role<'a>> {
     let mut by_stem: BTreeMap<String, Vec<Service>> = BTreeMap::new();
     for service in services {
         let stem = service.name.trim_end_matches(|c: char| c.is_ascii_digit());
@@ -284,10 +290,10 @@ fn choose_clients(roles: &mut [Role], notes: &mut Vec<String>) -> Option<&'stati
 
 fn client_of(protocol: Option<&str>, roles: &[Role], is_service: bool) -> String {
     let front = roles.iter().find(|role| role.fields.contains_key("clients"));
-    let address = front.and_then(|role| Some((&role.name, role.number("port")?)));
-    match (protocol, address) {
-        (_, Some((host, port))) if is_service => {
-            format!("{TESTS_TEMPLATE}# API_URL = \"http://{host}:{port}\"\n")
+    let server = front.filter(|role| role.number("port").is_some());
+    match (protocol, server) {
+        (_, Some(Role { name, .. })) if is_service => {
+            format!("{TESTS_TEMPLATE}# API_URL = \"http://{{{name}}}\"\n")
         }
         _ if is_service => TESTS_TEMPLATE.to_owned(),
         (Some(name), _) => format!("client = \"{name}\"\n"),
@@ -298,7 +304,7 @@ fn client_of(protocol: Option<&str>, roles: &[Role], is_service: bool) -> String
     }
 }
 
-fn render(name: &str, client: &str, roles: &[Role]) -> String {
+fn render(name: &str, client: &str, roles: &[Role], directory: &Path) -> String {
     let mut text = format!(
         "# Translated from a Compose file; see docs/images.md.\nsummary = {}\n\
          # Acknowledged writes must survive a power cut. Remove this line if your system does not \
@@ -321,25 +327,39 @@ fn render(name: &str, client: &str, roles: &[Role]) -> String {
         for (table, entries) in
             fields.iter().filter_map(|(field, value)| Some((field, value.as_table()?)))
         {
-            let _ = writeln!(text, "\n[{name}.{table}]");
-            for (key, value) in entries {
-                let is_bare = !key.is_empty()
-                    && key.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
-                let key = if is_bare {
-                    key.clone()
-                } else {
-                    serde_json::Value::from(key.as_str()).to_string()
-                };
-                let _ = writeln!(text, "{key} = {value}");
+            render_table(&mut text, &format!("{name}.{table}"), entries);
+        }
+        if let Some(references) = References::of(services, directory) {
+            let mut table = Table::try_from(references).expect("references have no null");
+            let services = table.remove("services");
+            text.push_str("\n# Each run resolves these settings, as `docker compose config` does.");
+            render_table(&mut text, &format!("{name}.compose"), &table);
+            for (service, settings) in services.iter().filter_map(Value::as_table).flatten() {
+                let name = format!("{name}.compose.services.{}", quoted(service));
+                render_table(&mut text, &name, settings.as_table().expect("it is a mapping"));
             }
         }
     }
     text + "\n"
 }
 
-impl Role {
+fn render_table(text: &mut String, name: &str, entries: &Table) {
+    let _ = writeln!(text, "\n[{name}]");
+    for (key, value) in entries {
+        let _ = writeln!(text, "{} = {value}", quoted(key));
+    }
+}
+
+/// Returns a key of TOML, with quotes if it needs them.
+fn quoted(key: &str) -> String {
+    let is_bare =
+        !key.is_empty() && key.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+    if is_bare { key.to_owned() } else { serde_json::Value::from(key).to_string() }
+}
+
+impl Role<'_> {
     fn number(&self, field: &str) -> Option<i64> {
-        self.fields.get(field)?.as_integer()
+        self.fields.get(field).or(self.services[0].resolved.get(field))?.as_integer()
     }
 
     fn depends_on(&self, other: &Role) -> bool {

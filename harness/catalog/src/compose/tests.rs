@@ -1,17 +1,52 @@
+mod limits;
+mod values;
+
+use tempfile::TempDir;
+
 use super::*;
+
+/// A directory with a `compose.yaml`, and its translation for the subdirectory `db`.
+struct Imported {
+    project: TempDir,
+    translation: Translation,
+}
+
+fn lookup_in(variables: &[(&str, &str)], name: &str) -> Option<String> {
+    variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
+}
+
+fn import(files: &[(&str, &str)], variables: &[(&str, &str)]) -> Result<Imported, String> {
+    let project = tempfile::tempdir().expect("a directory");
+    for (name, content) in files {
+        labrys_config::files::write_file(&project.path().join(name), content).expect("written");
+    }
+    let [file, directory] = ["compose.yaml", "db"].map(|name| project.path().join(name));
+    let translation = translate(&file, &directory, &|name| lookup_in(variables, name))?;
+    Ok(Imported { project, translation })
+}
+
+impl Imported {
+    /// Loads the description as a run does.
+    fn load(&self, variables: &[(&str, &str)]) -> Result<Description, String> {
+        let resolve = |description: &mut Description| {
+            let directory = self.project.path().join("db");
+            let environment = |name: &str| lookup_in(variables, name);
+            let interpolator = Interpolator::new(Occasion::Run);
+            references::resolve_with(description, &directory, &environment, &interpolator)
+        };
+        Description::parse_with(&self.translation.description, Path::new("system.toml"), resolve)
+            .map_err(|error| error.to_string())
+    }
+}
 
 /// Translates a Compose file beside `app.conf` and a `.env` file.
 fn translated(compose: &str) -> Result<Translation, String> {
-    let project = tempfile::tempdir().expect("a directory");
-    for (name, content) in [("compose.yaml", compose), ("app.conf", "x"), (".env", "TAG=3\n")] {
-        std::fs::write(project.path().join(name), content).expect("written");
-    }
-    translate(&project.path().join("compose.yaml"), &project.path().join("db"), &|_| None)
+    let imported = import(&[("compose.yaml", compose), ("app.conf", "x"), (".env", "TAG=3")], &[])?;
+    imported.load(&[])?;
+    Ok(imported.translation)
 }
 
 fn roles(translation: &Translation) -> Value {
-    Description::parse(&translation.description, Path::new("system.toml"))
-        .expect("a valid description");
     translation.description.parse::<Table>().expect("TOML")["roles"].clone()
 }
 
@@ -23,6 +58,7 @@ fn expected(toml: &str) -> Value {
 fn services_become_roles_in_the_order_of_their_dependencies() {
     let translation = translated(
         r#"
+name: shop
 x-store: &store
   image: store:${TAG}
   healthcheck: { test: "ctl ping $$HOSTNAME" }
@@ -60,7 +96,6 @@ services:
         container.user = "1000"
         container.mounts = { "/etc/app.conf" = "../app.conf" }
         [store]
-        image = "store:3"
         count = 2
         host-names = ["store{member}"]
         start = ["--id", "{member}", "--peers", "store1,store2"]
@@ -68,6 +103,10 @@ services:
         container.volumes = ["/data"]
         environment = { PORT = "909{member}", ZONE = "{zone-1}" }
         variables.zone-1 = ["east", "west"]
+        compose.directory = ".."
+        compose.name = "shop"
+        compose.services.store1.image = "store:${TAG}"
+        compose.services.store2.image = "store:${TAG}"
     "#;
     assert_eq!((roles(&translation), &translation.notes), (expected(description), &Vec::new()));
     assert_eq!(translation.roles[1], "role api: 2 nodes, from api; clients connect to port 8080");
@@ -108,11 +147,11 @@ services:
     assert!(translation.description.contains("\n[jobs.init]\n"));
     let notes = [
         "the variable `PORT` is not set",
-        "redis1: ignored: `cap_add`",
         "debug: left out",
-        "the volume `files` is shared",
         "leader: Labrys does not build images. Run `docker compose build`, which creates \
          `shop-leader`",
+        "redis1: ignored: `cap_add`",
+        "the volume `files` is shared",
         "redis1, redis2: separate roles, because `restart` differs",
         "clients connect to `redis2`",
     ];
@@ -148,10 +187,46 @@ fn malformed_files_are_refused_or_reported() {
     for compose in ["", "[", "services: []", "services: { a: 1 }", "services: { a: { <<: 1 } }"] {
         assert!(translated(compose).is_err(), "{compose}");
     }
-    let odd = "services: { '1': { image: a, ports: {}, volumes: [[], 7], depends_on: ['1'], \
-               command: \"'\" }, é: { image: b } }";
-    let notes = translated(odd).expect("translated").notes;
-    assert!(notes.iter().any(|note| note.contains("its quotes do not match")), "{notes:#?}");
+    let odd = "services: { '1': { image: a, ports: {}, volumes: [[], 7], depends_on: ['1'] }, \
+               é: { image: b } }";
+    assert_eq!(translated(odd).expect("translated").roles.len(), 2);
+    let problem = translated("services: { a: { image: a, command: \"'\" } }").expect_err("quotes");
+    assert_eq!(problem, "`services.a`: `command`: its quotes or parentheses do not match");
+}
+
+#[test]
+fn a_built_service_gets_a_container_and_a_shipped_role_no_paths() {
+    let compose = "
+services:
+  api:
+    build: app
+    user: node
+    healthcheck: { test: rm -rf /home }
+    volumes: [./uploads:/uploads, /srv/api/modules, data:/data]
+  db: { image: 'postgres:${VERSION}', environment: [POSTGRES_DB=shop, PGDATA=/home] }
+  kv: { image: etcd, env_file: kv.env }";
+    let dockerfile = "FROM a\nENV ROOT=/srv\nWORKDIR $ROOT\nWORKDIR api\nCOPY . .\nCMD ./{api}";
+    let files = [
+        ("compose.yaml", compose),
+        ("app/Dockerfile", dockerfile),
+        ("app/modules/a", ""),
+        ("uploads/a", ""),
+        ("kv.env", "ETCD_WAL_DIR=/home"),
+    ];
+    let imported = import(&files, &[]).expect("translated");
+    let api = r#"
+        image = "this-machine"
+        host-names = ["api"]
+        start = ["sh", "-c", "./{{api}}"]
+        environment.ROOT = "/srv"
+        container.working-directory = "/srv/api"
+        container.volumes = ["/data"]
+        container.copies = { "/srv/api" = "../app", "/uploads" = "../uploads" }
+    "#;
+    assert_eq!(roles(&imported.translation)["api"], expected(api));
+    let roles = imported.load(&[]).expect("valid").roles;
+    assert_eq!(roles["db"].environment.keys().collect::<Vec<_>>(), ["POSTGRES_DB"]);
+    assert_eq!(roles["kv"].environment, BTreeMap::new());
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use labrys_host::variables_in;
+pub use labrys_testbed::image::THIS_MACHINE;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -13,6 +15,10 @@ use super::Description;
 pub struct ContainerOptions {
     /// Replaces the image's entrypoint, and discards its command.
     pub entrypoint: Option<Vec<String>>,
+    /// In place of `start`, the command that references have resolved to. It may hold secrets, so
+    /// only the launcher gets it, and not the nemesis with its journal.
+    #[serde(skip)]
+    pub command: Option<Vec<String>>,
     /// `USER` or `USER:GROUP`, by name or number.
     pub user: Option<String>,
     /// The working directory.
@@ -25,6 +31,9 @@ pub struct ContainerOptions {
     /// Read-only files and directories: for each path in the container, a path relative to the
     /// description.
     pub mounts: BTreeMap<String, String>,
+    /// Like `mounts`, but of directories that the container may change. The changes last until the
+    /// end of the run, and never reach the original.
+    pub copies: BTreeMap<String, String>,
 }
 
 impl Description {
@@ -60,6 +69,14 @@ impl Description {
             .flatten()
             .chain(self.environment.values())
             .chain(self.files.values())
-            .any(|word| word.contains("{system}"))
+            .any(|word| variables_in(word).any(|name| name == "system"))
+    }
+
+    /// Returns the files and directories that containers get, relative to the description.
+    pub fn mounted_files(&self) -> BTreeSet<&str> {
+        let roles = self.roles.values().chain(self.jobs.values());
+        let containers = roles.filter_map(|role| role.container.as_ref()).chain([&self.container]);
+        let sources = containers.flat_map(|one| one.mounts.values().chain(one.copies.values()));
+        sources.map(String::as_str).collect()
     }
 }

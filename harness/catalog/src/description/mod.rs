@@ -21,7 +21,7 @@ use labrys_sort::InsertAll as _;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-pub use self::container::ContainerOptions;
+pub use self::container::{ContainerOptions, THIS_MACHINE};
 use self::oracles::LogPatterns;
 pub use self::question::{Question, Request};
 pub use self::restart::RestartPolicy;
@@ -46,7 +46,8 @@ pub struct Description {
     /// and so follows the entrypoint.
     pub start: Vec<String>,
     /// The container image that a node runs, in place of an installed program: a name, or an
-    /// archive relative to the description.
+    /// archive relative to the description. `this-machine` has the files of this machine,
+    /// read-only.
     pub image: Option<String>,
     /// Settings for the image.
     pub container: ContainerOptions,
@@ -55,6 +56,9 @@ pub struct Description {
     /// In the description of a role, its [`Role::variables`].
     #[serde(skip)]
     pub member_variables: BTreeMap<String, Vec<String>>,
+    /// What the [`Role::compose`] tables have resolved to.
+    #[serde(skip)]
+    pub resolved: crate::compose::Resolved,
     /// Other programs that must be installed.
     pub needs: Vec<String>,
     /// Directories with programs that are not in `PATH`.
@@ -371,9 +375,18 @@ impl Exits {
 impl Description {
     /// Parses and validates a `system.toml`. `path` is used in errors.
     pub fn parse(text: &str, path: &Path) -> Result<Description, ConfigError> {
+        Description::parse_with(text, path, |_| Ok(()))
+    }
+
+    /// Like [`Description::parse`], but first lets `resolve` fill in the references of the roles.
+    pub(crate) fn parse_with(
+        text: &str,
+        path: &Path,
+        resolve: impl FnOnce(&mut Description) -> Result<(), String>,
+    ) -> Result<Description, ConfigError> {
         let mut description: Description = parse_toml(text, path)?;
-        description
-            .complete_roles()
+        resolve(&mut description)
+            .and_then(|()| description.complete_roles())
             .and_then(|()| description.check())
             .map_err(|problem| ConfigError::System { path: path.to_owned(), problem })?;
         description.defaults.nodes = description.node_count().or(description.defaults.nodes);
@@ -518,8 +531,9 @@ impl Description {
             .values()
             .try_for_each(|name| labrys_sanitize::fs::check_name(name))?;
         let mut known = Variables::names_of(self);
-        let ContainerOptions { entrypoint, volumes, mounts, .. } = &self.container;
-        let of_container = entrypoint.iter().flatten().chain(volumes).chain(mounts.values());
+        let ContainerOptions { entrypoint, volumes, mounts, copies, .. } = &self.container;
+        let sources = mounts.values().chain(copies.values());
+        let of_container = entrypoint.iter().flatten().chain(volumes).chain(sources);
         check_variables("container", of_container, &known)?;
         check_variables("start", &self.start, &known)?;
         check_variables("host-names", &self.host_names, &known)?;

@@ -14,6 +14,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{ContainerOptions, Description, List, Question, RestartPolicy, Variables, comma};
+use crate::compose::References;
 use crate::embedded::{DIRECTORIES, ROLE};
 
 /// A kind of node. A missing field inherits its value from the top level of the description.
@@ -65,6 +66,8 @@ pub struct Role {
     /// Further variables; see [`Description::environment`].
     #[serde(default)]
     pub environment: BTreeMap<String, String>,
+    /// Settings from a Compose file that refer to variables or env files.
+    pub compose: Option<References>,
 }
 
 fn one() -> usize {

@@ -178,7 +178,8 @@ fn find_unversioned(name: &str) -> Result<System, ConfigError> {
         path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let absolute = std::path::absolute(directory)
         .map_err(|source| ConfigError::Unreadable { path: directory.to_owned(), source })?;
-    let description = Description::parse(&text, &path)?;
+    let resolve = |description: &mut Description| crate::compose::resolve(description, &absolute);
+    let description = Description::parse_with(&text, &path, resolve)?;
     Ok(System { text, ..system(name, description, absolute, Vec::new())? })
 }
 

@@ -21,6 +21,8 @@ pub(super) fn named(here: &Path, config: &TestConfig, system: &System) -> Vec<Pa
     let words = config.command.iter().map(String::as_str).chain(config.finally.split_whitespace());
     let named = words.map(|word| here.join(word)).filter(|path| path.exists());
     visible.extend(named.map(|path| if path.is_dir() { path } else { path.with_file_name("") }));
+    let mounted = system.description.mounted_files().into_iter();
+    visible.extend(mounted.map(|file| here.join(&system.directory).join(file)));
     visible.extend([here.join(&system.directory), here.to_owned(), labrys_catalog::load::cache()]);
     visible
 }

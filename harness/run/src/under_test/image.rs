@@ -1,15 +1,15 @@
 //! Nodes that run a container image in place of an installed program. [`labrys_testbed::image`] has
 //! the mechanism.
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use labrys_catalog::description::oracles::ASSERTION_FILES;
 use labrys_catalog::description::{Description, Variables};
 use labrys_host::{ClockMechanism, DaemonSpec};
 use labrys_sort::InsertAll as _;
-use labrys_testbed::image::{Container, Image, Launcher, Mount, OwnMounts, User};
+use labrys_testbed::image::{Container, Image, Launcher, Mount, OwnMounts, THIS_MACHINE, User};
 
 use super::NodeProcess;
 
@@ -24,6 +24,8 @@ pub(super) struct ImageNode {
     pub host_name: String,
     /// The environment of its daemon.
     pub environment: Vec<(String, String)>,
+    /// `PATH` on this machine, if the description adds directories to it.
+    pub search_path: Option<String>,
     /// Its images, each with the launcher that uses it.
     pub images: Vec<(Launcher, String)>,
 }
@@ -45,10 +47,15 @@ impl ImageNode {
             )?;
         }
         for (launcher, name) in &self.images {
-            let image = Image::open(name, self.variables.fill("{system}").as_ref())?;
-            tracing::info!("{}: image {name} is sha256:{}", process.host.name(), image.id);
-            let installed =
-                self.container(*launcher, &image, process).and_then(|one| one.install(mounts));
+            let mut image = Image::open(name, self.variables.fill("{system}").as_ref())?;
+            if name == THIS_MACHINE {
+                image = self.image_of_machine(image);
+            } else {
+                tracing::info!("{}: image {name} is sha256:{}", process.host.name(), image.id);
+            }
+            let installed = self
+                .container(*launcher, &image, name == THIS_MACHINE, process)
+                .and_then(|one| one.install(mounts));
             installed.with_context(|| format!("{}: image `{name}`", process.host.name()))?;
         }
         Ok(())
@@ -58,6 +65,7 @@ impl ImageNode {
         &self,
         launcher: Launcher,
         image: &Image,
+        has_files_of_machine: bool,
         process: &NodeProcess,
     ) -> Result<Container> {
         let options = &self.description.container;
@@ -71,15 +79,18 @@ impl ImageNode {
             options
                 .mounts
                 .keys()
+                .chain(options.copies.keys())
                 .chain(options.shared.keys())
                 .all(|target| target.trim_end_matches('/') != volume)
         });
         volumes.sort();
         volumes.dedup();
         let user = User::of(image, fill(&options.user).as_deref(), &volumes)?;
+        let own_command = variables.fill_line(options.command.as_deref().unwrap_or_default());
         let command = match &options.entrypoint {
             _ if launcher == Launcher::Exec => Vec::new(),
-            Some(entrypoint) => variables.fill_line(entrypoint),
+            Some(entrypoint) => [variables.fill_line(entrypoint), own_command].concat(),
+            None if !own_command.is_empty() => [image.entrypoint.clone(), own_command].concat(),
             None if self.description.start.is_empty() => {
                 [&image.entrypoint[..], &image.command].concat()
             }
@@ -96,6 +107,16 @@ impl ImageNode {
         let env = env.insert_all::<BTreeMap<_, _>>().into_iter().collect();
         // Only the daemon gets a faulty clock.
         let clock = if launcher == Launcher::Exec { None } else { process.spec.clock.clone() };
+        let copy = |(target, source): (&String, &String)| {
+            let source = PathBuf::from(variables.fill("{system}")).join(variables.fill(source));
+            (Path::new("/").join(variables.fill(target)), source)
+        };
+        let copies: BTreeMap<_, _> = options.copies.iter().map(copy).collect();
+        let program_directories = if has_files_of_machine {
+            program_directories(image, &copies)
+        } else {
+            BTreeSet::new()
+        };
         Ok(Container {
             launcher,
             node: process.host.name().to_owned(),
@@ -114,7 +135,22 @@ impl ImageNode {
             directory: process.directory.clone(),
             data: process.data_directory.clone(),
             volumes,
+            copies,
+            has_files_of_machine,
+            program_directories,
         })
+    }
+
+    /// Returns the image that has the files of this machine, with the search paths for them.
+    fn image_of_machine(&self, empty: Image) -> Image {
+        let mut environment: BTreeMap<_, _> = labrys_sanitize::environment::PATHS
+            .iter()
+            .filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?)))
+            .collect();
+        environment.extend(self.search_path.clone().map(|path| ("PATH".to_owned(), path)));
+        // The home directory is read-only.
+        environment.insert("XDG_CACHE_HOME".to_owned(), "/var/cache".to_owned());
+        Image { environment: environment.into_iter().collect(), ..empty }
     }
 
     fn mounts(&self, process: &NodeProcess, clock: Option<&ClockMechanism>) -> Vec<Mount> {
@@ -141,4 +177,17 @@ impl ImageNode {
         }));
         mounts
     }
+}
+
+/// Returns the directories in which a container with the files of this machine finds programs and
+/// libraries: those of its search paths, and the originals of its `copies`.
+fn program_directories(image: &Image, copies: &BTreeMap<PathBuf, PathBuf>) -> BTreeSet<PathBuf> {
+    let searched = image.environment.iter().flat_map(|(_, value)| std::env::split_paths(value));
+    let mut directories: BTreeSet<PathBuf> = searched.filter(|path| path.is_absolute()).collect();
+    // A program in `bin` usually has its libraries beside that.
+    let beside = directories.iter().filter(|path| path.ends_with("bin"));
+    let beside: Vec<PathBuf> = beside.filter_map(|path| Some(path.parent()?.to_owned())).collect();
+    directories.extend(beside);
+    directories.extend(copies.values().filter_map(|source| source.canonicalize().ok()));
+    directories
 }

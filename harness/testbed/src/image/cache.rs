@@ -14,6 +14,8 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use super::THIS_MACHINE;
+use super::container::empty_directory;
 use super::source::{Source, run};
 use crate::process::write_atomically;
 
@@ -27,10 +29,10 @@ struct Current {
 }
 
 /// An unpacked image, with the fields of its configuration that Labrys honours.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 #[allow(missing_docs, reason = "named as in the OCI image specification")]
 pub struct Image {
-    /// The SHA-256 of its configuration, in hexadecimal.
+    /// The SHA-256 of its configuration, in hexadecimal. Empty for [`THIS_MACHINE`].
     pub id: String,
     /// The directory with its files.
     pub root: PathBuf,
@@ -63,6 +65,9 @@ impl Image {
     /// Opens an image that [`fetch`] has cached. Locks it, so that no later fetch removes it before
     /// this process exits.
     pub fn open(reference: &str, directory: &Path) -> Result<Image> {
+        if reference == THIS_MACHINE {
+            return Ok(Image { root: empty_directory()?, ..Image::default() });
+        }
         let open = || {
             let cache = cache_of(&Source::parse(reference, directory)?)?;
             let Current { id, .. } = current(&cache).context("it has not been fetched")?;
@@ -101,6 +106,9 @@ pub fn fetch(
     refresh: bool,
     on_start: impl FnOnce(),
 ) -> Result<()> {
+    if reference == THIS_MACHINE {
+        return Ok(());
+    }
     let fetch = || {
         let source = Source::parse(reference, directory)?;
         let cache = cache_of(&source)?;

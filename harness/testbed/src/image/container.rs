@@ -1,10 +1,10 @@
 //! [`Container`]: an image with the writable layer, the volumes and the settings of one node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Permissions};
 use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -24,6 +24,9 @@ pub const CONTAINER_PROCESS: &str = "container-process";
 /// The directory of the writable layers and the launchers. They may hold secrets, so it is in the
 /// private `/run` of the test's namespaces, which vanishes with the run.
 const STATE: &str = "/run/labrys-containers";
+
+/// The directory with the changes to a container's copies, at the paths that they have in it.
+const COPIED: &str = "copied";
 
 /// Directories in which programs keep no data that must survive a power cut. `/tmp` is not listed,
 /// because Kafka and ZooKeeper store their data there by default.
@@ -120,6 +123,12 @@ pub struct Container {
     pub volumes: Vec<String>,
     /// Further mounts.
     pub mounts: Vec<Mount>,
+    /// For each path in the container, the directory of which it has a writable copy there.
+    pub copies: BTreeMap<PathBuf, PathBuf>,
+    /// Whether the image is [`THIS_MACHINE`](super::THIS_MACHINE).
+    pub has_files_of_machine: bool,
+    /// In that image, directories that it sees even if they are in one that is private, as `/tmp`.
+    pub program_directories: BTreeSet<PathBuf>,
 }
 
 impl Container {
@@ -130,6 +139,7 @@ impl Container {
         if self.launcher != Launcher::Exec {
             self.mount_layer(mounts)
                 .context("mounting the image; without root, this needs Linux 5.11")?;
+            self.mount_copies(mounts)?;
             self.mount_interpreter().context("mounting the program of Labrys")?;
             // The container can create setuid files in its volumes, so keep the machine's other
             // users out of the node's directory.
@@ -173,28 +183,30 @@ impl Container {
     }
 
     fn mount_layer(&self, mounts: OwnMounts) -> Result<()> {
-        for name in ["root", "upper", "work", "shm", "cover", "staged-directory"] {
+        for name in ["shm", "cover", "staged-directory", "machine"] {
             fs::create_dir_all(self.state(name))?;
         }
         fs::write(self.state("staged-file"), "")?;
-        // Name the image by a file descriptor, because its path may contain `,` or `:`, which are
-        // separators in the mount options.
-        let image = open_path(&self.image)?;
-        let options = format!(
-            "lowerdir={},upperdir={},workdir={}{}",
-            path_of(&image).display(),
-            self.state("upper").display(),
-            self.state("work").display(),
-            if mounts.has_user_namespace { ",userxattr" } else { "" }
-        );
-        let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-        Ok(mount(
-            Some("overlay"),
-            &self.state("root"),
-            Some("overlay"),
-            flags,
-            Some(options.as_str()),
-        )?)
+        mount_overlay(&self.image, &self.state("upper"), &self.launcher.layer(&self.node), mounts)
+    }
+
+    fn mount_copies(&self, mounts: OwnMounts) -> Result<()> {
+        // Begin with the inner copies: the kernel objects to an upper directory inside one in use.
+        for (layer, target, source) in self.copy_layers().rev() {
+            let names = target.components().filter(|name| matches!(name, Component::Normal(_)));
+            let upper = self.state(COPIED).join(names.collect::<PathBuf>());
+            mount_overlay(source, &upper, &layer, mounts)
+                .with_context(|| format!("`container.copies`: {}", source.display()))?;
+            labrys_simulator::places::declare_copy(source, target)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the directory of the overlay, the target and the source of each copy.
+    pub(super) fn copy_layers(&self) -> impl DoubleEndedIterator<Item = (PathBuf, &Path, &Path)> {
+        self.copies.iter().enumerate().map(|(number, (target, source))| {
+            (self.state("copies").join(number.to_string()), target.as_path(), source.as_path())
+        })
     }
 
     /// Creates the missing volumes, each with the files that the image has at its path, and syncs
@@ -235,6 +247,32 @@ impl Container {
     }
 }
 
+/// Mounts `lower` at `root` in the directory `layer`. All changes go to `upper`.
+fn mount_overlay(lower: &Path, upper: &Path, layer: &Path, mounts: OwnMounts) -> Result<()> {
+    let [root, work] = ["root", "work"].map(|name| layer.join(name));
+    [root.as_path(), upper, work.as_path()].into_iter().try_for_each(fs::create_dir_all)?;
+    // Name them by file descriptors, because their paths may contain `,` or `:`, which are
+    // separators in the mount options.
+    let lower = open_path(lower)?;
+    let upper = open_path(upper)?;
+    let options = format!(
+        "lowerdir={},upperdir={},workdir={}{}",
+        path_of(&lower).display(),
+        path_of(&upper).display(),
+        work.display(),
+        if mounts.has_user_namespace { ",userxattr" } else { "" }
+    );
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    Ok(mount(Some("overlay"), &root, Some("overlay"), flags, Some(options.as_str()))?)
+}
+
+/// Creates and returns a directory that stays empty. No node can have its name.
+pub(super) fn empty_directory() -> Result<PathBuf> {
+    let directory = Path::new(STATE).join(".empty");
+    fs::create_dir_all(&directory).context(STATE)?;
+    Ok(directory)
+}
+
 /// Returns the name of a volume in the data directory: `var_lib_db` for `/var/lib/db`.
 pub(super) fn volume_name(volume: &str) -> String {
     let name = volume.trim_matches('/').replace('/', "_");
@@ -242,9 +280,9 @@ pub(super) fn volume_name(volume: &str) -> String {
 }
 
 /// Returns the directories with all that a node's containers have written outside of their volumes.
-pub fn writable_layers(node: &str) -> [PathBuf; 2] {
-    [Launcher::Start, Launcher::StartOtherVersion]
-        .map(|launcher| launcher.layer(node).join("upper"))
+pub fn writable_layers(node: &str) -> [PathBuf; 4] {
+    let [own, other] = [Launcher::Start, Launcher::StartOtherVersion].map(|one| one.layer(node));
+    [own.join("upper"), own.join(COPIED), other.join("upper"), other.join(COPIED)]
 }
 
 /// Returns the files, in sorted order, that a node's container has written outside of its volumes

@@ -22,6 +22,7 @@ use nix::unistd::{fchdir, getegid, geteuid, pivot_root};
 use rustix::fs::{FileType, Mode, OFlags, fstat, openat, symlinkat};
 
 use super::container::{Container, Launcher, Mount, hosts_file, volume_name};
+use super::machine;
 use super::root::{Root, open_path, path_of};
 
 /// The exit code of a launcher that could not enter its container, as in Docker.
@@ -138,6 +139,8 @@ fn mount_all(container: &Container, root: &Root) -> Result<()> {
     if clock.exists() {
         mounts.push(Mount::in_place(clock, true));
     }
+    let copies = container.copy_layers();
+    mounts.extend(copies.map(|(layer, target, _)| at(layer.join("root"), target, true)));
     mounts.extend(container.mounts.iter().cloned());
     let mut opened = Vec::new();
     for Mount { source, target, is_writable } in mounts {
@@ -153,6 +156,11 @@ fn mount_all(container: &Container, root: &Root) -> Result<()> {
             .open(Path::new(&volume_name(volume)))
             .with_context(|| format!("the volume {volume}"))?;
         opened.push((source, Path::new("/").join(volume), true));
+    }
+    if container.has_files_of_machine {
+        let mut targets: Vec<_> = opened.iter().map(|(_, target, _)| target.clone()).collect();
+        targets.push(Path::new("/").join(&container.working_directory));
+        machine::mount_files(container, root, &targets).context("mounting the machine's files")?;
     }
     // Mount a parent directory before the mounts below it, which it would otherwise hide.
     opened.shared_sort_by_key(|(_, target, _)| target.components().count());

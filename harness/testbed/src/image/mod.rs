@@ -14,6 +14,7 @@
 mod cache;
 mod container;
 mod launch;
+mod machine;
 mod root;
 mod source;
 mod user;
@@ -24,5 +25,6 @@ pub use container::{
     publish_host_names, writable_layers,
 };
 pub use launch::{EXEC_FAILED, LAUNCH_FAILED, launch};
+pub use machine::THIS_MACHINE;
 pub use source::INSTALL_IMAGE_TOOLS;
 pub use user::User;

@@ -186,6 +186,12 @@ pub fn openat(call: &mut Call<'_>, directory: Fd, path: Address, flags: i32, mod
         }
         return Ok(Disposition::Pass);
     };
+    if call.world.processes[&call.process].trust == Trust::Container
+        && flags & libc::O_ACCMODE == libc::O_RDONLY
+        && let Some(path) = file.path()
+    {
+        call.world.programs.extend(crate::places::copied_from(&path));
+    }
     let is_copied = || {
         flags & libc::O_ACCMODE == libc::O_RDONLY
             && file.path().is_some_and(|path| crate::places::original(&path).is_some())

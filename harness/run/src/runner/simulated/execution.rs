@@ -10,6 +10,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
+use labrys_catalog::compose::Resolved;
 use labrys_catalog::system::System;
 use labrys_checker::verdict::UnknownKind;
 use labrys_config::error::{Error, ErrorKind};
@@ -47,6 +48,8 @@ pub(crate) struct Execution {
     pub supervision: Config,
     pub directory: RunDirectory,
     pub online_checker: OnlineChecker,
+    /// The values of the description's references, which the harness could not look up.
+    resolved: Resolved,
     /// The trace file. It is unlinked, so it disappears however this process ends.
     _trace: File,
     _temporary: Option<TempDir>,
@@ -75,7 +78,7 @@ impl Execution {
             date: config.date().unwrap_or_else(labrys_simulator::next_midnight),
             program: Path::new(places::MOVED).join("bin/labrys"),
             arguments: vec![SUPERVISED.to_owned()],
-            input: input(request, config, &here)?,
+            input: input(request, config, &system.description.resolved, &here)?,
             environment: Vec::new(),
             addresses: vec![HARNESS_ADDRESS, OBSERVER_ADDRESS],
             directory: directory.path().to_owned(),
@@ -123,6 +126,7 @@ impl Execution {
         Ok(Execution {
             supervision,
             online_checker: OnlineChecker::new(request, config, directory),
+            resolved: system.description.resolved.clone(),
             directory: directory.clone(),
             _trace: trace,
             _temporary: None,
@@ -143,13 +147,14 @@ impl Execution {
         let supervision = Config {
             directory: directory.path().to_owned(),
             trace: path_of(&trace),
-            input: input(&request, config, here)?,
+            input: input(&request, config, &self.resolved, here)?,
             probes,
             ..self.supervision.clone()
         };
         Ok(Execution {
             supervision,
             online_checker: OnlineChecker::new(&request, config, &directory),
+            resolved: self.resolved.clone(),
             directory,
             _trace: trace,
             _temporary: Some(temporary),
@@ -277,7 +282,12 @@ impl Execution {
 
 /// Returns the serialized request for the harness. For a simulated run it must depend on neither
 /// the checkout nor the stop condition.
-fn input(request: &RunRequest, config: &TestConfig, here: &Path) -> Result<String> {
+fn input(
+    request: &RunRequest,
+    config: &TestConfig,
+    resolved: &Resolved,
+    here: &Path,
+) -> Result<String> {
     let mut inner =
         RunRequest::new(TestOptions { out: Some(DIRECTORY.into()), ..config.to_options() });
     inner.options.make_relative_to(here);
@@ -286,7 +296,7 @@ fn input(request: &RunRequest, config: &TestConfig, here: &Path) -> Result<Strin
     } else {
         inner.known.clone_from(&request.known);
     }
-    Ok(serde_json::to_string(&inner)?)
+    Ok(serde_json::to_string(&(inner, resolved))?)
 }
 
 /// What the supervisor's process does in the sandbox.
@@ -326,7 +336,8 @@ pub fn serve_supervisor() -> Result<()> {
 /// Runs the harness in the sandbox. The history of a simulated run is checked outside, where limits
 /// on real time hold.
 pub fn serve_supervised(find_suite: FindSuite) -> Result<()> {
-    child::serve(|request: RunRequest| {
+    child::serve(|(request, resolved): (RunRequest, Resolved)| {
+        resolved.adopt();
         std::env::set_current_dir(places::HERE).context(places::HERE)?;
         let (config, system) = request.configure()?;
         let perform = |namespaces| {

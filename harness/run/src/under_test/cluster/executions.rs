@@ -147,7 +147,8 @@ impl Cluster {
                 spec: DaemonSpec::default(),
                 restart,
             };
-            ImageNode { description, variables, host_name, environment, images }
+            let search_path = search_path(&description);
+            ImageNode { description, variables, host_name, environment, search_path, images }
                 .install(&process)?;
             words.insert(0, Launcher::Start.path(name).to_string_lossy().into_owned());
         }

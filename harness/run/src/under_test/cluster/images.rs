@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use labrys_testbed::image::{Launcher, OwnMounts, files_outside_volumes, publish_host_names};
 
 use super::Cluster;
+use super::commands::search_path;
 use crate::under_test::image::ImageNode;
 use crate::under_test::node::{environment, has_two_versions};
 
@@ -58,6 +59,7 @@ impl Cluster {
             variables: variables.clone(),
             host_name: self.host_names(node).swap_remove(0),
             environment: environment(&member.description, directory, variables),
+            search_path: search_path(&member.description),
             images,
         })
     }
