@@ -8,8 +8,8 @@ inputs:
     description: Directory with the labrys and labrys-store binaries. By default, the action downloads or builds them
     default: ""
   files:
-    description: Files and directories to upload as the artifact, one per line
-    default: labrys-runs
+    description: Files and directories to upload besides the reports, histories and logs in labrys-runs, one per line
+    default: ""
   artifact:
     description: Name of the artifact
     default: labrys-runs
@@ -91,13 +91,28 @@ runs:
       shell: bash
       run: ${{ inputs.run }}
 
+    # Only files that Labrys masks as it writes them are listed. The nodes' data and configuration, and the copies of your programs, stay behind.
     - name: Keep the files
       if: always()
       uses: actions/upload-artifact@v6
       with:
         name: ${{ inputs.artifact }}
         path: |
+          labrys-runs/index.html
+          labrys-runs/gate.json
+          labrys-runs/*/runs.json
+          labrys-runs/*/campaign.toml
+          labrys-runs/*/*Z-*/*.toml
+          labrys-runs/*/*Z-*/history.jsonl
+          labrys-runs/*/*Z-*/verdict.json
+          labrys-runs/*/*Z-*/report/**/*
+          labrys-runs/*/*Z-*/logs/*.log
+          labrys-runs/*/*Z-*/nodes/clients.log
+          labrys-runs/*/*Z-*/nodes/clients/command*.log
+          labrys-runs/*/*Z-*/nodes/*/job.log
+          labrys-runs/*/*Z-*/internal/*.json
+          labrys-runs/*/*Z-*/internal/schedule.jsonl
+          labrys-runs/*/*Z-*/internal/nemesis-journal.jsonl
+          labrys-runs/*/*Z-*/internal/*.log
           ${{ inputs.files }}
-          !labrys-runs/latest
-          !labrys-runs/*/*/nodes/*/data
         if-no-files-found: ignore

@@ -91,7 +91,10 @@ struct State {
     buffer: Vec<u8>,
     failure: Option<RecordError>,
     finished: bool,
+    censor: Option<Censor>,
 }
+
+type Censor = fn(&Event) -> Option<Event>;
 
 struct Output {
     sink: Box<dyn Sink>,
@@ -132,6 +135,14 @@ impl Recorder {
             .spawn(move || flusher_shared.flush_until_finished())
             .map_err(|error| io_error(path.as_ref(), "start the writer thread for", error))?;
         Ok(Recorder { shared, flusher: Mutex::new(Some(flusher)) })
+    }
+
+    /// Passes each later event through `censor`, which may return another to write in its place.
+    /// [`Recorder::record`] still returns the original.
+    #[must_use]
+    pub fn with_censor(self, censor: fn(&Event) -> Option<Event>) -> Recorder {
+        lock(&self.shared.state).censor = Some(censor);
+        self
     }
 
     /// Assigns the next index and the current time to an event, records it, and returns it.
@@ -200,7 +211,9 @@ impl State {
     /// Validates and buffers the event. On an error, the state is unchanged.
     fn append(&mut self, event: &Event) -> Result<(), RecordError> {
         self.validator.accept(event)?;
-        serde_json::to_writer(&mut self.buffer, event).expect("every event has a form in JSON");
+        let censored = self.censor.and_then(|censor| censor(event));
+        let written = censored.as_ref().unwrap_or(event);
+        serde_json::to_writer(&mut self.buffer, written).expect("every event has a form in JSON");
         if self.events == 0 {
             crate::marks::add_version(&mut self.buffer);
         }

@@ -39,6 +39,7 @@ mod real_nodes;
 mod recorders;
 mod release;
 mod roles;
+mod secrets;
 mod serve;
 mod services;
 mod shell;

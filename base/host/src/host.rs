@@ -174,6 +174,13 @@ pub trait Host: Send + Sync {
         Ok(search.run(&writers))
     }
 
+    /// Like [`Host::read_file_from`], but reads at most `most_bytes`.
+    fn read_part(&self, path: &Path, offset: u64, most_bytes: u64) -> Result<Vec<u8>, HostError> {
+        let mut content = self.read_file_from(path, offset)?;
+        content.truncate(usize::try_from(most_bytes).unwrap_or(usize::MAX));
+        Ok(content)
+    }
+
     /// Writes a file, creating its directory. Small files are replaced atomically.
     fn write_file(&self, path: &Path, content: &[u8]) -> Result<(), HostError>;
 }

@@ -1,54 +1,82 @@
 //! Keeps secrets out of files and logs.
 //!
 //! A secret is a value passed to [`register`], the value of an environment variable
-//! `LABRYS_SECRET_*`, or the password of a URL. A value shorter than six bytes, or of only digits,
-//! would match unrelated text: `register` and `reveal` reject it. Secrets stay in memory unchanged
-//! and are removed on output, in one of two ways:
+//! `LABRYS_SECRET_*`, a [password](register_password) for one of our clients, or the password of a
+//! URL. A value shorter than six bytes, or of only digits, would match unrelated text: `register`
+//! and `reveal` reject it. Secrets stay in memory unchanged and are removed on output, in one of
+//! two ways:
 //!
 //! - Files that Labrys reads back (`test.toml`, the journal) get a placeholder such as
 //!   `${LABRYS_SECRET_TOKEN}`: see [`conceal`] and [`reveal`]. The placeholder names the
 //!   environment variable that supplies the value to a later process.
-//! - All other output gets asterisks: see [`mask`] and [`mask_files`].
+//! - All other output gets a numbered mask such as `[****1]`: see [`mask`], [`Stream`] and
+//!   [`mask_files`].
 //!
-//! A URL's password is removed only inside URLs, because it is often a common word, as in
-//! `postgres://postgres:postgres@host`.
+//! A password that nobody has declared is often a common word, as in
+//! `postgres://postgres:postgres@host`. It is then removed only where it is certainly the password.
 //!
 //! The registry of secrets is global, so that a secret cannot leak because a caller forgot to pass
 //! the registry to the code that writes.
 
-use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Read as _, Seek as _, SeekFrom};
-use std::ops::Range;
-use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+mod files;
+mod masks;
+mod urls;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::process::Command;
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 
-use memchr::memmem;
 use serde_json::Value;
+
+pub use self::files::mask_files;
+pub use self::masks::{Stream, mask, mask_distinctly};
+use self::urls::url_passwords;
 
 /// Prefix of the environment variables that hold secrets.
 const PREFIX: &str = "LABRYS_SECRET_";
 /// Name, after the prefix, of the variables that hold passwords of URLs.
 const URL_PASSWORD: &str = "URL_PASSWORD";
+/// Start, after the prefix, of the variables of [`Scope::Option`]. Like the next, it begins with an
+/// underscore, so that it is not the name of a user's secret.
+const OPTION: &str = "_OPTION_";
+/// Name, after the prefix, of the variables that hold passwords which a description spells out.
+const DESCRIBED: &str = "_DESCRIBED";
 /// Minimum length of a secret. A shorter one would also match unrelated text.
 const MIN_BYTES: usize = 6;
-/// Maximum length of a secret. The chunks in which files are searched overlap by this much, so that
-/// a secret on the boundary between two chunks is still found.
+/// Maximum length of a secret.
 const MAX_BYTES: usize = 64 << 10;
-/// Size of the chunks in which files are searched.
-const CHUNK_BYTES: usize = 4 << 20;
+/// The most letters of a password that may also be an ordinary word, such as `elasticsearch`.
+const MAX_WORD_BYTES: usize = 13;
 
-/// Secrets by the name of their environment variable.
-#[derive(Clone, Default)]
-struct Registry(BTreeMap<String, String>);
+#[derive(Default)]
+struct Registry {
+    /// Secrets by the name of their environment variable.
+    variables: BTreeMap<String, String>,
+    /// The passwords that a description spells out.
+    described: BTreeSet<String>,
+    /// The number of the mask of each text that has been masked.
+    numbers: BTreeMap<Vec<u8>, usize>,
+}
+
+/// Where a secret is removed. The name of its variable says so, which is all that a child process
+/// or a replay knows about it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope<'a> {
+    Everywhere,
+    /// As the password of a URL.
+    Url,
+    /// In `NAME=VALUE`, for the option with this [`normalized`] name.
+    Option(&'a str),
+}
 
 fn registry() -> MutexGuard<'static, Registry> {
     static REGISTRY: LazyLock<Mutex<Registry>> = LazyLock::new(|| {
         let variables = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         });
-        Mutex::new(Registry(variables.filter(|(name, _)| name.starts_with(PREFIX)).collect()))
+        let variables = variables.filter(|(name, _)| name.starts_with(PREFIX)).collect();
+        Mutex::new(Registry { variables, ..Registry::default() })
     });
     REGISTRY.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -77,6 +105,29 @@ fn not_distinctive(name: &str) -> String {
     )
 }
 
+/// Marks the value of the option `name` as secret, because it is used as a password. Nobody has
+/// declared it, so any value is accepted, and one that may be ordinary text is removed only where it
+/// follows `name=`.
+pub fn register_password(name: &str, value: &str) {
+    registry().insert_password(name, value);
+}
+
+/// Marks a password that a description spells out. It is masked unless it may be ordinary text, but
+/// [`conceal_option`] leaves it.
+pub fn register_described_password(password: &str) {
+    let mut registry = registry();
+    registry.described.insert(password.to_owned());
+    if !may_be_ordinary_text(password) && !registry.has_literal(password) {
+        registry.insert(DESCRIBED, password);
+    }
+}
+
+/// Notes that a description spells out the URLs in `text`, so that [`conceal_option`] leaves them.
+pub fn register_described_urls(text: &str) {
+    let passwords = url_passwords(text.as_bytes()).map(|range| text[range].to_owned());
+    registry().described.extend(passwords);
+}
+
 /// Registers the passwords of all URLs in `text`, so that [`conceal`] replaces them.
 pub fn register_url_passwords(text: &str) {
     let passwords = url_passwords(text.as_bytes()).map(|range| &text[range]);
@@ -87,23 +138,55 @@ pub fn register_url_passwords(text: &str) {
 
 /// Returns the environment variables that pass all registered secrets to a child process of Labrys.
 pub fn environment() -> BTreeMap<String, String> {
-    registry().0.clone()
+    registry().variables.clone()
 }
 
 /// Returns whether `value` was [registered](register) as the secret called `name`.
 pub fn is_declared(name: &str, value: &str) -> bool {
-    registry().0.get(&variable_for(name)).is_some_and(|secret| secret == value)
+    registry().variables.get(&variable_for(name)).is_some_and(|secret| secret == value)
 }
 
-/// Returns whether a variable of [`environment`] is only for Labrys's own processes. Its value is
-/// not masked everywhere, so no other program must get the chance to log it.
+/// Returns whether a variable of [`environment`] is only for Labrys's own processes. Nobody has
+/// set it, and its value may not be masked if another program logs it.
 pub fn is_private(variable: &str) -> bool {
-    variable.starts_with(PREFIX) && is_url_password(variable)
+    variable.starts_with(PREFIX)
+        && (scope_of(variable) != Scope::Everywhere || is_described(variable))
+}
+
+/// Keeps the [private](is_private) variables from a program that inherits all others.
+pub fn withhold_private(command: &mut Command) {
+    for variable in environment().keys().filter(|variable| is_private(variable)) {
+        command.env_remove(variable);
+    }
 }
 
 /// Replaces each registered secret in `text` with its placeholder.
 pub fn conceal(text: &str) -> String {
-    registry().conceal(text)
+    registry().conceal(text, |_, _| true)
+}
+
+/// Like [`conceal`], for an argument or a variable of a node. A password that may be ordinary text
+/// is concealed too, if it is the whole value.
+pub fn conceal_argument(text: &str) -> String {
+    let registry = registry();
+    let is_whole = |password: &str| {
+        text.strip_suffix(password).is_some_and(|name| name.is_empty() || name.ends_with('='))
+    };
+    let whole = registry.variables.iter().find(|(variable, password)| {
+        matches!(scope_of(variable), Scope::Option(_)) && is_whole(password)
+    });
+    let Some((variable, password)) = whole else { return registry.conceal(text, |_, _| true) };
+    let name = registry.conceal(&text[..text.len() - password.len()], |_, _| true);
+    format!("{name}${{{variable}}}")
+}
+
+/// Like [`conceal`], for an option of a test. A password that the description spells out stays,
+/// unless it is declared secret, so that a replay needs no variable for it.
+pub fn conceal_option(text: &str) -> String {
+    let registry = registry();
+    registry.conceal(text, |variable, value| {
+        !is_private(variable) || !registry.described.contains(value)
+    })
 }
 
 /// Replaces each placeholder in `text` with its secret.
@@ -128,14 +211,6 @@ pub fn rewrite_strings(json: &mut Value, rewrite: &mut impl FnMut(&str) -> Strin
     }
 }
 
-/// Overwrites registered secrets and the passwords of all URLs with asterisks.
-pub fn mask(text: &str) -> String {
-    let mut bytes = text.as_bytes().to_vec();
-    let ranges = registry().ranges_to_mask(&bytes);
-    ranges.into_iter().for_each(|range| bytes[range].fill(b'*'));
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
 /// Applies [`mask`] to each write. It suits a logger, which writes one whole record of text at a
 /// time.
 #[derive(Debug)]
@@ -152,30 +227,6 @@ impl<W: io::Write> io::Write for MaskingWriter<W> {
     }
 }
 
-/// Applies [`mask`] in place to every regular file at or below `path`, except those for which
-/// `skip` returns true.
-///
-/// Each secret is overwritten with as many asterisks as it has bytes, so the files may be binary,
-/// or open for appending. Takes time linear in the size of the files.
-///
-/// # Errors
-/// Returns the first error, with its path, after it has tried all files.
-pub fn mask_files(path: &Path, skip: impl Fn(&Path) -> bool) -> io::Result<()> {
-    let registry = registry().clone();
-    let mut result = Ok(());
-    for entry in walkdir::WalkDir::new(path).same_file_system(true) {
-        let masked = entry.map_err(io::Error::other).and_then(|entry| {
-            if !entry.file_type().is_file() || skip(entry.path()) {
-                return Ok(());
-            }
-            let in_file = |error| io::Error::other(format!("{}: {error}", entry.path().display()));
-            registry.mask_file(entry.path()).map_err(in_file)
-        });
-        result = result.and(masked);
-    }
-    result
-}
-
 impl Registry {
     fn insert(&mut self, name: &str, value: &str) {
         let first = variable_for(name);
@@ -184,29 +235,48 @@ impl Registry {
         let mut variables =
             std::iter::once(first.clone()).chain((2..).map(|n| format!("{first}_{n}")));
         if let Some(free) =
-            variables.find(|variable| self.0.get(variable).is_none_or(|old| old == value))
+            variables.find(|variable| self.variables.get(variable).is_none_or(|old| old == value))
         {
-            self.0.insert(free, value.to_owned());
+            self.variables.insert(free, value.to_owned());
         }
+    }
+
+    fn insert_password(&mut self, name: &str, value: &str) {
+        if value.is_empty() || self.has_literal(value) {
+            return;
+        }
+        if may_be_ordinary_text(value) {
+            self.insert(&format!("{OPTION}{name}_VALUE"), value);
+        } else {
+            self.insert(name, value);
+        }
+    }
+
+    fn has_literal(&self, value: &str) -> bool {
+        self.literals().any(|(_, literal)| literal == value)
     }
 
     /// Returns the variables and values of the secrets that are removed wherever they occur.
     fn literals(&self) -> impl Iterator<Item = (&String, &String)> {
-        self.0
-            .iter()
-            .filter(|(variable, value)| !is_url_password(variable) && is_distinctive(value))
+        self.variables.iter().filter(|(variable, value)| {
+            scope_of(variable) == Scope::Everywhere && is_distinctive(value)
+        })
     }
 
-    fn conceal(&self, text: &str) -> String {
+    /// Conceals the secrets whose variable and value are wanted.
+    fn conceal(&self, text: &str, is_wanted: impl Fn(&str, &str) -> bool) -> String {
         let literals = self.literals().flat_map(|(variable, value)| {
             text.match_indices(value.as_str())
                 .map(move |(start, _)| (start..start + value.len(), variable))
         });
         let passwords = url_passwords(text.as_bytes()).filter_map(|range| {
-            let (variable, _) = self.0.iter().find(|(_, value)| **value == text[range.clone()])?;
+            let (variable, _) =
+                self.variables.iter().find(|(_, value)| **value == text[range.clone()])?;
             Some((range, variable))
         });
-        let mut found: Vec<_> = literals.chain(passwords).collect();
+        let mut found: Vec<_> =
+            literals.chain(passwords).chain(self.option_passwords_in(text.as_bytes())).collect();
+        found.retain(|(range, variable)| is_wanted(variable, &text[range.clone()]));
         found.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
         let mut concealed = String::new();
         let mut end = 0;
@@ -228,8 +298,11 @@ impl Registry {
         {
             let missing =
                 || format!("a secret is missing. Set the environment variable {variable}");
-            let value = self.0.get(variable).ok_or_else(missing)?;
-            if !value.is_empty() && !is_url_password(variable) && !is_distinctive(value) {
+            let value = self.variables.get(variable).ok_or_else(missing)?;
+            if !value.is_empty()
+                && scope_of(variable) == Scope::Everywhere
+                && !is_distinctive(value)
+            {
                 return Err(not_distinctive(variable));
             }
             revealed.extend([&rest[..start], value]);
@@ -237,90 +310,42 @@ impl Registry {
         }
         Ok(revealed + rest)
     }
+}
 
-    fn ranges_to_mask(&self, bytes: &[u8]) -> Vec<Range<usize>> {
-        // A placeholder or a variable is not a password.
-        let mut ranges: Vec<_> =
-            url_passwords(bytes).filter(|range| !is_variable(&bytes[range.clone()])).collect();
-        for (_, value) in self.literals() {
-            let quoted = Value::from(value.as_str()).to_string();
-            let escaped = &quoted[1..quoted.len() - 1];
-            for form in std::iter::once(escaped).chain((escaped != value).then_some(value.as_str()))
-            {
-                ranges
-                    .extend(memmem::find_iter(bytes, form).map(|start| start..start + form.len()));
-            }
-        }
-        ranges
-    }
-
-    fn mask_file(&self, path: &Path) -> io::Result<()> {
-        let mut file = File::open(path)?;
-        let mut chunk = Vec::new();
-        for offset in (0u64..).step_by(CHUNK_BYTES - MAX_BYTES) {
-            chunk.clear();
-            file.seek(SeekFrom::Start(offset))?;
-            (&file).take(CHUNK_BYTES as u64).read_to_end(&mut chunk)?;
-            let ranges = self.ranges_to_mask(&chunk);
-            if !ranges.is_empty() {
-                let writer = File::options().write(true).open(path)?;
-                for range in ranges {
-                    writer.write_all_at(&b"*".repeat(range.len()), offset + range.start as u64)?;
-                }
-            }
-            if chunk.len() < CHUNK_BYTES {
-                break;
-            }
-        }
-        Ok(())
-    }
+/// Returns the name of an option as a part of the name of an environment variable.
+fn normalized(name: &str) -> String {
+    name.to_ascii_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_")
 }
 
 fn variable_for(name: &str) -> String {
-    let name = name.to_ascii_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-    format!("{PREFIX}{name}")
+    format!("{PREFIX}{}", normalized(name))
 }
 
-fn is_url_password(variable: &str) -> bool {
-    variable[PREFIX.len()..].starts_with(URL_PASSWORD)
+fn scope_of(variable: &str) -> Scope<'_> {
+    let name = &variable[PREFIX.len()..];
+    if name.starts_with(URL_PASSWORD) {
+        return Scope::Url;
+    }
+    // `_VALUE` parts the option's name from the suffix of a later value.
+    let option = name.strip_prefix(OPTION).and_then(|rest| rest.rsplit_once("_VALUE"));
+    option.map_or(Scope::Everywhere, |(option, _)| Scope::Option(option))
+}
+
+fn is_described(variable: &str) -> bool {
+    variable[PREFIX.len()..].starts_with(DESCRIBED)
+}
+
+/// Returns whether text that has nothing to do with a password is likely to contain it.
+fn may_be_ordinary_text(password: &str) -> bool {
+    let is_word = password.len() <= MAX_WORD_BYTES
+        && password.bytes().skip(1).all(|byte| byte.is_ascii_lowercase())
+        && password.starts_with(|first: char| first.is_ascii_alphabetic());
+    is_word || !is_distinctive(password)
 }
 
 fn is_distinctive(value: &str) -> bool {
     (MIN_BYTES..=MAX_BYTES).contains(&value.len())
         && !value.bytes().all(|byte| byte.is_ascii_digit())
-}
-
-fn is_variable(password: &[u8]) -> bool {
-    (password.starts_with(b"${") || password.starts_with(b"{")) && password.ends_with(b"}")
-}
-
-/// Returns the positions of the passwords in `scheme://user:password@host` and
-/// `scheme://host?password=…`.
-fn url_passwords(bytes: &[u8]) -> impl Iterator<Item = Range<usize>> {
-    memmem::find_iter(bytes, "://").flat_map(move |separator| {
-        let start = separator + 3;
-        // A quote or a backslash ends the URL, so that masking cannot break the JSON or XML around
-        // it.
-        let ends_url = |byte: &u8| *byte <= b' ' || b"\"\\<>`".contains(byte);
-        let url = &bytes[start..bytes.len().min(start + 2_048)];
-        let url = url.split(ends_url).next().unwrap_or_default();
-        let found = [password_before_host(url), password_in_query(url)].into_iter().flatten();
-        found
-            .filter(|range| !range.is_empty())
-            .map(move |range| start + range.start..start + range.end)
-    })
-}
-
-fn password_before_host(url: &[u8]) -> Option<Range<usize>> {
-    let authority = url.split(|byte| *byte == b'/').next()?;
-    let end = memchr::memrchr(b'@', authority)?;
-    Some(memchr::memchr(b':', &authority[..end])? + 1..end)
-}
-
-fn password_in_query(url: &[u8]) -> Option<Range<usize>> {
-    let start = memmem::find(url, b"password=")? + "password=".len();
-    let length = url[start..].iter().take_while(|byte| !b"&;'".contains(byte)).count();
-    Some(start..start + length)
 }
 
 #[cfg(test)]
@@ -335,10 +360,14 @@ mod tests {
         registry
     }
 
+    fn with_variable(name: &str, value: &str) -> Registry {
+        Registry { variables: [(name.to_owned(), value.to_owned())].into(), ..Registry::default() }
+    }
+
     #[test]
     fn reveal_undoes_conceal() {
         let text = "to\"ken-12 to\"ken-1 postgres://postgres:postgres@db:1/postgres ${HOME}";
-        let concealed = registry().conceal(text);
+        let concealed = registry().conceal(text, |_, _| true);
         assert_eq!(
             concealed,
             "${LABRYS_SECRET_API_TOKEN_2} ${LABRYS_SECRET_API_TOKEN} \
@@ -355,35 +384,28 @@ mod tests {
 
     #[test]
     fn a_secret_that_could_not_be_masked_is_not_revealed() {
-        let registry = Registry([("LABRYS_SECRET_PIN".to_owned(), "1234".to_owned())].into());
+        let registry = with_variable("LABRYS_SECRET_PIN", "1234");
         assert!(
             registry.reveal("${LABRYS_SECRET_PIN}").unwrap_err().contains("cannot be redacted")
         );
     }
 
     #[test]
-    fn only_the_password_of_a_url_is_masked() {
-        for (text, masked) in [
-            (
-                "redis://:p@ß@h:1 nats://a:b@h,nats://c:d@h",
-                "redis://:****@h:1 nats://a:*@h,nats://c:*@h",
-            ),
-            ("jdbc:mysql://h/db?password=abc&x=1", "jdbc:mysql://h/db?password=***&x=1"),
-            ("http://h:80/a@b ssh://me@h:22", "http://h:80/a@b ssh://me@h:22"),
-            (r#"["http://h:80","a@b"]"#, r#"["http://h:80","a@b"]"#),
+    fn any_password_is_concealed_in_its_option_and_revealed_in_a_later_process() {
+        for (password, variable) in [
+            ("s3cret-Passw0rd", "LABRYS_SECRET_DB_PASSWORD"),
+            ("guest", "LABRYS_SECRET__OPTION_DB_PASSWORD_VALUE"),
+            ("postgres", "LABRYS_SECRET__OPTION_DB_PASSWORD_VALUE"),
+            ("1", "LABRYS_SECRET__OPTION_DB_PASSWORD_VALUE"),
         ] {
-            assert_eq!(mask(text), masked);
+            let mut registry = Registry::default();
+            registry.insert_password("db-password", password);
+            let option = format!("db-password={password}");
+            let concealed = registry.conceal(&option, |_, _| true);
+            assert_eq!(concealed, format!("db-password=${{{variable}}}"));
+            assert_eq!(registry.conceal("user=postgres 1", |_, _| true), "user=postgres 1");
+            assert_eq!(with_variable(variable, password).reveal(&concealed), Ok(option));
         }
-    }
-
-    #[test]
-    fn files_are_masked_across_chunks_and_inside_json() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let padding = "\0".repeat(CHUNK_BYTES - 4);
-        std::fs::write(&file, format!(r#"{padding}to"ken-1 {{"error":"to\"ken-1"}}"#)).unwrap();
-        registry().mask_file(file.path()).unwrap();
-        let text = std::fs::read_to_string(&file).unwrap();
-        assert_eq!(text.strip_prefix(&padding), Some(r#"******** {"error":"*********"}"#));
     }
 
     #[test]

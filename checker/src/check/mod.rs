@@ -4,11 +4,13 @@
 //! - `config` runs a list of checkers.
 //! - `question` resolves the model, the consistency level and the initial value, and refuses
 //!   options that would do nothing.
+//! - `masks` finds histories whose verdict the masks of secrets could change.
 //! - `rewrite` applies `--compare` and `--nil-read` to a history.
 //! - `vacuity` finds histories in which no result depends on an update.
 //! - `scope` lists what a verdict leaves unchecked.
 
 mod config;
+mod masks;
 mod question;
 pub mod rewrite;
 mod scope;
@@ -127,6 +129,9 @@ impl Question {
                 the input does not say. Record a `client` that has one operation in flight and is \
                 unique across files, or choose another --consistency or --model";
             return unknown(COMPLETE_INPUT, UnknownKind::Incomplete, reason);
+        }
+        if let Some(reason) = masks::doubt(history, self) {
+            return unknown(COMPLETE_INPUT, UnknownKind::Incomplete, &reason);
         }
         let verdict = match self.judge {
             Judge::Own(_, ref own) => run_checkers(own, history, context)?,

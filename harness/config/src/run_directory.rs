@@ -89,6 +89,9 @@ files! {
     unfetched: "internal/unfetched";
     /// Labrys's own files.
     internal: "internal";
+    /// A second name for the standard output and error of each node: see
+    /// [`RunDirectory::link_logs`].
+    logs: "logs";
     /// A directory for each node.
     nodes: "nodes";
 }
@@ -279,15 +282,30 @@ impl RunDirectory {
         write_atomically(&self.verdict(), serde_json::to_string_pretty(verdict)? + "\n")
     }
 
-    /// Overwrites secrets with asterisks in the files at or below `path`, except in the
-    /// configuration files and the nemesis's journal, which are written with placeholders for their
-    /// secrets.
+    /// Masks the secrets in the files at or below `path`. The history has been masked as it was
+    /// written, and the configuration files and the nemesis's journal have placeholders.
     pub fn mask_secrets(&self, path: &Path) -> Result<()> {
-        let concealed = [self.config(), self.campaign(), self.nemesis_journal()];
+        let concealed = [self.history(), self.config(), self.campaign(), self.nemesis_journal()];
         let masked = labrys_sanitize::secrets::mask_files(path, |file| {
             concealed.iter().any(|other| other == file)
         });
         masked.context("secrets may remain in the run directory")
+    }
+
+    /// Links the log of each node that runs `system` into `logs/`. CI can then upload those by a
+    /// pattern, which in a node's own directory would match its data too.
+    pub fn link_logs(&self, system: &str) {
+        for node in fs::read_dir(self.nodes()).into_iter().flatten().flatten() {
+            let log = node.path().join(format!("{system}.log"));
+            if fs::symlink_metadata(&log).is_ok_and(|log| log.is_file()) {
+                let link = self.logs().join(format!("{}.log", node.file_name().display()));
+                // An earlier link may lead to a file that masking has replaced.
+                let _ = fs::remove_file(&link);
+                // A file system without hard links still has the log itself.
+                let _ = labrys_sanitize::fs::create_dir(&self.logs())
+                    .and_then(|()| fs::hard_link(log, link));
+            }
+        }
     }
 
     /// Returns whether the run has recorded anything.

@@ -94,6 +94,8 @@ impl SystemCheck {
                 .map_err(|problem| invalid("--option", problem))?;
         }
         let description = &system.description;
+        let options = TestOptions { option: Some(self.option.clone()), ..TestOptions::default() };
+        description.register_secrets(&options)?;
         let default = match description.workloads.first() {
             _ if matches!(description.client, ClientKind::None) => NO_WORKLOAD,
             Some(first) if !description.supports_register() => first,
@@ -129,6 +131,7 @@ impl SystemCheck {
             scratch: Some(directory.to_owned()),
             ..workload.adapt(ClusterSettings::new(program, Seed(1)), &system.description)
         };
+        labrys_sanitize::output::begin(directory)?;
         let cluster = Cluster::new(system, testbed.hosts, &settings)?;
         let trial = Trial::new(&cluster, workload, self.recovery_timeout)
             .run(|what, status| tell(Message::Step(what.to_owned(), status)));
@@ -139,6 +142,7 @@ impl SystemCheck {
         );
         // The nodes, and whatever waits for them, end with the namespaces.
         runtime.shutdown_background();
+        labrys_sanitize::output::close_all()?;
         Ok(works)
     }
 }

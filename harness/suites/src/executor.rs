@@ -230,6 +230,10 @@ impl Executor {
         let circumstances =
             Circumstances { config: &self.config, command, phase, within, is_read_only };
         let mut judgement = tokio::task::block_in_place(|| circumstances.judge(&executed));
+        for history in &executed.results.histories {
+            // Only now, because the verdict could depend on what the masks hide.
+            labrys_sanitize::secrets::mask_files(history, |_| false)?;
+        }
         self.compare_skips(command, phase, &mut judgement);
         self.record(executed.results.assertions)?;
         self.record_scope(judgement.assumptions.clone(), judgement.not_checked.clone())?;

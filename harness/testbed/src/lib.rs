@@ -17,6 +17,7 @@
 #![cfg(target_os = "linux")]
 
 pub mod agent;
+mod command_output;
 pub mod disks;
 pub mod image;
 pub mod lifecycle;

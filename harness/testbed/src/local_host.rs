@@ -18,8 +18,8 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::sync::{Arc, Mutex, mpsc};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use labrys_config::inventory::RunningProcess;
@@ -28,7 +28,7 @@ use labrys_host::{
     Signal,
 };
 use labrys_nemesis::start_high_priority_session;
-use labrys_sanitize::environment;
+use labrys_sanitize::{environment, output};
 use labrys_simulator::control::{Request, request};
 use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::SigSet;
@@ -36,6 +36,7 @@ use nix::unistd::setsid;
 use rustix::process::{Pid, WaitId, WaitIdOptions, kill_process_group, waitid};
 
 use super::lifecycle::{DAEMON, LIFECYCLE, LifecycleEvent, read_if_present, unix_ms};
+use crate::command_output::output_within;
 use crate::namespaces::MARKER_VARIABLE;
 use crate::process::{self, eventually, wait_for};
 use crate::sockets::{self, Socket};
@@ -48,7 +49,7 @@ const HOLDS: &str = "holds";
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time for a killed process to exit.
-const KILL_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time to wait for the lock that serializes daemon starts.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -288,8 +289,7 @@ impl LocalHost {
         let create = |path: &Path| std::fs::create_dir_all(path).map_err(self.file_error(path));
         create(&spec.directory)?;
         spec.log_file.parent().map_or(Ok(()), create)?;
-        let opened = OpenOptions::new().create(true).append(true).open(&spec.log_file);
-        let log = opened.and_then(|log| Ok((log.try_clone()?, log)));
+        let log = output::open(&spec.log_file).and_then(|log| Ok((log.try_clone()?, log)));
         let (out, err) = log.map_err(self.file_error(&spec.log_file))?;
 
         let words = [&[spec.program.display().to_string()][..], &spec.args].concat();
@@ -547,7 +547,7 @@ impl Host for LocalHost {
         for (file, archive) in &spec.archived_files {
             move_content(file, archive).map_err(self.file_error(archive))?;
         }
-        let log_bytes = std::fs::metadata(&spec.log_file).map_or(0, |log| log.len());
+        let log_bytes = output::source(&spec.log_file).metadata().map_or(0, |log| log.len());
         let mut child = self.spawn(spec)?;
         match self.register(&child, log_bytes) {
             Ok(identity) => {
@@ -691,18 +691,23 @@ impl Host for LocalHost {
     }
 
     fn read_file(&self, path: &Path) -> Result<Vec<u8>, HostError> {
-        let read = || std::fs::read(path).map_err(self.file_error(path));
+        let read = || std::fs::read(output::source(path)).map_err(self.file_error(path));
         if path.starts_with(NETWORK_FILES) { self.in_network(read)? } else { read() }
     }
 
     fn read_file_from(&self, path: &Path, offset: u64) -> Result<Vec<u8>, HostError> {
         let read = || {
-            let mut file = File::open(path)?;
+            let mut file = File::open(output::source(path))?;
             let mut content = Vec::new();
             file.seek(SeekFrom::Start(offset))?;
             file.read_to_end(&mut content)?;
             Ok(content)
         };
+        read().map_err(self.file_error(path))
+    }
+
+    fn read_part(&self, path: &Path, offset: u64, most_bytes: u64) -> Result<Vec<u8>, HostError> {
+        let read = || output::read_part(&File::open(output::source(path))?, offset, most_bytes);
         read().map_err(self.file_error(path))
     }
 
@@ -726,25 +731,4 @@ fn send_to_all(processes: &[ProcessIdentity], signal: Signal) {
         // A process that has exited in the meantime needs no signal.
         let _ = process::send(*process, signal);
     }
-}
-
-/// Waits for a command's output. On a timeout, kills its process group.
-fn output_within(child: Child, within: Duration) -> io::Result<Output> {
-    let group = Pid::from_child(&child);
-    let (sender, receiver) = mpsc::channel();
-    std::thread::Builder::new().name("command".to_owned()).spawn(move || {
-        // The receiver is gone if the command outlived its SIGKILL, e.g. in uninterruptible sleep.
-        let _ = sender.send(child.wait_with_output());
-    })?;
-    if let Ok(output) = receiver.recv_timeout(within) {
-        return output;
-    }
-    // The group's leader has not been reaped, so the ID cannot have been reused.
-    let killed = kill_process_group(group, rustix::process::Signal::KILL);
-    let gone = receiver.recv_timeout(KILL_TIMEOUT).is_ok() && killed.is_ok();
-    let detail = if gone { "it was killed" } else { "it cannot be killed" };
-    Err(io::Error::new(
-        ErrorKind::TimedOut,
-        format!("it did not exit within {:.1} s; {detail}", within.as_secs_f64()),
-    ))
 }

@@ -206,7 +206,9 @@ impl Journal {
     }
 
     fn write(&mut self, entry: &Entry) -> std::io::Result<()> {
-        let line = lines::render(&rewritten(entry, secrets::conceal)?)?;
+        let has_arguments = matches!(entry, Entry::Daemons { .. });
+        let conceal = if has_arguments { secrets::conceal_argument } else { secrets::conceal };
+        let line = lines::render(&rewritten(entry, conceal)?)?;
         self.file.set_len(self.end_bytes)?;
         self.file.seek(SeekFrom::Start(self.end_bytes))?;
         self.file.write_all(line.as_bytes())?;

@@ -146,9 +146,21 @@ fn in_sandbox<T>(
     copy_tree(&outside, Path::new(DIRECTORY)).doing("copying the directory in")?;
     let result = body(Mirror::new(&config.mirrored, &outside, online_checker));
     // The remaining processes are stopped, so no file changes any more.
-    let copied = copy_tree(Path::new(DIRECTORY), &outside).doing("copying the directory out");
+    let copied = mask_secrets(config).doing("masking secrets").and_then(|()| {
+        copy_tree(Path::new(DIRECTORY), &outside).doing("copying the directory out")
+    });
     reap_all();
     result.and_then(|summary| copied.map(|()| summary))
+}
+
+/// Masks what programs have written to the directory, before it leaves the memory. The files at its
+/// top and the mirrored ones are the first program's own, which writes no secrets there.
+fn mask_secrets(config: &Config) -> io::Result<()> {
+    let directory = Path::new(DIRECTORY);
+    labrys_sanitize::secrets::mask_files(directory, |file| {
+        file.parent() == Some(directory)
+            || config.mirrored.iter().any(|name| directory.join(name) == file)
+    })
 }
 
 /// Kills and reaps the remaining processes. The kernel would do so too, but without adding their

@@ -22,8 +22,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use labrys_history::{Value, with_exact_numbers};
+use labrys_sanitize::{output, secrets};
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
@@ -171,10 +172,11 @@ impl Programs {
     }
 
     fn start(&self, node: usize, permit: OwnedSemaphorePermit) -> std::io::Result<Running> {
-        let log = std::fs::OpenOptions::new().create(true).append(true).open(&self.log_file)?;
+        let log = output::open(&self.log_file)?;
         let mut words = self.commands[node].command.iter();
         let program = words.next().ok_or(std::io::ErrorKind::InvalidInput)?;
         let mut command = Command::new(program);
+        secrets::withhold_private(command.as_std_mut());
         command
             .args(words)
             .envs(self.environment.iter().cloned())
@@ -324,13 +326,23 @@ impl Client for ProgramClient {
     }
 }
 
+/// The longest reply. The final read of a set with a million elements takes a tenth of it.
+const MAX_REPLY_BYTES: u64 = 64 << 20;
+
+/// How much of a malformed reply an error quotes. Each such error is in the history.
+const MAX_QUOTED_CHARS: usize = 2_000;
+
 /// Sends a request and waits for its reply.
 async fn round_trip(running: &mut Running, line: &[u8]) -> Result<Completion, String> {
     if let Err(problem) = running.input.write_all(line).await {
         return Err(describe_exit(running, &problem.to_string()).await);
     }
     let mut reply = String::new();
-    match running.output.read_line(&mut reply).await {
+    match (&mut running.output).take(MAX_REPLY_BYTES).read_line(&mut reply).await {
+        Ok(length) if length as u64 == MAX_REPLY_BYTES && !reply.ends_with('\n') => {
+            let limit_mib = MAX_REPLY_BYTES >> 20;
+            return Err(format!("the program printed a line above the limit of {limit_mib} MiB"));
+        }
         Ok(0) => return Err(describe_exit(running, "it closed its standard output").await),
         Ok(_) => {}
         Err(problem) => return Err(describe_exit(running, &problem.to_string()).await),
@@ -339,7 +351,8 @@ async fn round_trip(running: &mut Running, line: &[u8]) -> Result<Completion, St
         .map_err(|problem| {
             // Syntax errors add nothing to the quoted line.
             let why = if problem.is_data() { format!(": {problem}") } else { String::new() };
-            format!("the program printed `{}`, which is not a completion{why}", reply.trim_end())
+            let line: String = reply.trim_end().chars().take(MAX_QUOTED_CHARS).collect();
+            format!("the program printed `{line}`, which is not a completion{why}")
         })?;
     match parsed.id {
         Some(id) if id != running.id => Err(format!(

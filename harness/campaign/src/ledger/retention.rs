@@ -169,14 +169,17 @@ fn disk_bytes(directory: &Path) -> u64 {
         .into_iter()
         .flatten()
         .flat_map(|entry| entry.metadata())
-        .map(|metadata| metadata.blocks() * 512)
+        // The log of a node has two names.
+        .map(|metadata| {
+            metadata.blocks() * 512 / if metadata.is_file() { metadata.nlink().max(1) } else { 1 }
+        })
         .sum()
 }
 
 /// Deletes the large files of a run, but none that the user has added.
 fn trim(run: &RunDirectory) -> Result<()> {
     let kept = [run.path().join(SUMMARY), run.spec(), run.schedule(), run.suite(), run.recording()];
-    for part in [run.history(), run.nodes(), run.report(), run.internal()]
+    for part in [run.history(), run.nodes(), run.logs(), run.report(), run.internal()]
         .iter()
         .filter(|part| part.exists())
     {

@@ -140,12 +140,13 @@ impl Attempt {
             let needs_report =
                 self.has_result() && is_checkable && (is_unfetched || !run.suite().exists());
             if is_unfetched || needs_report {
-                let (config, _) = configure(options, Seed(self.seed))?;
+                let (config, system) = configure(options, Seed(self.seed))?;
                 let result = needs_report.then(|| self.check(options)).transpose();
                 let violation = result.iter().flatten().find(|result| result.is(Validity::Invalid));
                 violation.into_iter().for_each(on_violation);
                 let with_data = violation.is_some() || result.is_err();
                 let fetched = if is_unfetched { fetch(&config, &run, with_data) } else { Ok(()) };
+                run.link_logs(&system.short_name());
                 if result?.is_some() && (fetched.is_ok() || !run.suite().exists()) {
                     RecordedRun::read(&config, &run)?.write_report()?;
                 }

@@ -74,6 +74,11 @@ pub trait Protocol: Send + Sync {
     fn scan_log(&self, _node: &str, _log: &[u8]) -> Vec<Observation> {
         Vec::new()
     }
+
+    /// Returns regular expressions for the lines in which `scan_log` finds violations.
+    fn log_patterns(&self) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// Polls one node for its status.

@@ -112,6 +112,11 @@ impl LogPatterns {
         self.violations.iter().filter_map(move |violation| violation.pattern(has_disk_faults))
     }
 
+    /// Returns the patterns of all lines that may be violations, in any circumstances.
+    pub fn patterns(&self) -> Vec<String> {
+        DEFAULTS.patterns().iter().chain(self.own(false)).cloned().collect()
+    }
+
     pub(super) fn check(&self) -> Result<(), String> {
         let mut patterns = self.own(false).chain(&self.allowed);
         patterns.try_for_each(|pattern| {

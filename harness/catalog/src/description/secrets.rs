@@ -1,13 +1,20 @@
-//! Finds the values of the options and environment variables that are marked secret.
+//! Finds the values of the options and environment variables that are marked secret, and the
+//! passwords of the built-in clients.
+
+use std::collections::BTreeSet;
 
 use labrys_config::{ConfigError, TestOptions, invalid};
+use labrys_host::variables_in;
 use labrys_sanitize::secrets;
 
-use super::{Description, Variables};
+use super::{ClientKind, Description, Variables};
+
+/// The HTTP headers whose value is a scheme and credentials (RFC 9110, section 11.6).
+const CREDENTIAL_HEADERS: [&str; 2] = ["authorization", "proxy-authorization"];
 
 impl Description {
-    /// Registers the secrets that this description (`secrets`) or the test (`--secret`) marks, so
-    /// that no output contains them.
+    /// Registers the secrets that this description (`secrets`) or the test (`--secret`) marks, and
+    /// the passwords of its client, so that no output contains them.
     ///
     /// # Errors
     /// Fails if a name in `--secret` is not an option or environment variable that is set, or if a
@@ -34,7 +41,54 @@ impl Description {
                 return Err(invalid("--secret", problem));
             }
         }
+        self.register_passwords(given);
         Ok(())
+    }
+
+    /// Registers the passwords of the client, and the options from which they are made.
+    fn register_passwords(&self, given: &[String]) {
+        let own_options = self.defaults.option.iter().flatten();
+        secrets::register_described_urls(&format!("{:?} {:?}", self.defaults, self.options));
+        let mut pending = self.client_passwords();
+        let mut seen = BTreeSet::new();
+        while let Some(text) = pending.pop() {
+            if variables_in(text).next().is_none() {
+                secrets::register_described_password(&Variables::default().fill(text));
+            }
+            for name in variables_in(text).filter(|name| seen.insert(*name)) {
+                pending.extend(self.definitions_of(name));
+                let option = self.options.get(name);
+                let mut described = values_in(own_options.clone(), name);
+                described.extend(option.and_then(|option| option.default.as_deref()));
+                let choices = option.iter().flat_map(|option| &option.draw);
+                described.extend(choices.map(|choice| choice.value.as_str()));
+                described.iter().for_each(|value| secrets::register_described_password(value));
+                for value in values_in(given, name) {
+                    if !described.contains(&value) {
+                        secrets::register_password(name, value);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns the settings of a built-in client that are passwords, with their variables.
+    fn client_passwords(&self) -> Vec<&str> {
+        let ClientKind::Protocol { settings, .. } = &self.client else { return Vec::new() };
+        let headers = settings.get("headers").and_then(toml::Value::as_table);
+        let credentials = headers.into_iter().flatten().filter_map(|(name, value)| {
+            let is_credential = CREDENTIAL_HEADERS.contains(&name.to_ascii_lowercase().as_str());
+            if is_credential { value.as_str()?.split_whitespace().last() } else { None }
+        });
+        let password = settings.get("password").and_then(toml::Value::as_str);
+        credentials.chain(password).collect()
+    }
+
+    /// Returns the texts that the variable `name` stands for, if it is a list or a role's.
+    fn definitions_of(&self, name: &str) -> Vec<&str> {
+        let of_roles = self.roles.values().filter_map(|role| role.variables.get(name)).flatten();
+        let of_list = self.lists.get(name).map(|list| &list.each);
+        of_roles.chain(of_list).map(String::as_str).collect()
     }
 
     /// Returns the values of `name` as an option, in the nodes' environment, and in the environment
@@ -58,4 +112,9 @@ impl Description {
         let inherited = inherited.filter_map(|(_, value)| value.into_string().ok());
         option.into_iter().chain(of_nodes).chain(inherited).collect()
     }
+}
+
+/// Returns the values of the option `name` among `options`, which are `NAME=VALUE`.
+fn values_in<'a>(options: impl IntoIterator<Item = &'a String>, name: &str) -> Vec<&'a str> {
+    options.into_iter().filter_map(|option| option.strip_prefix(name)?.strip_prefix('=')).collect()
 }

@@ -35,7 +35,7 @@ pub(super) fn to_concealed_toml(config: &impl Serialize) -> Result<String, toml:
     let mut concealed = original.clone();
     for text in strings(&mut concealed) {
         secrets::register_url_passwords(text);
-        *text = secrets::conceal(text);
+        *text = secrets::conceal_option(text);
     }
     // Serialize `config` itself if it has no secrets, because a `toml::Value` does not keep the
     // order of the fields.

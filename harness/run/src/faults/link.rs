@@ -42,10 +42,11 @@ impl NemesisProcess {
         log_file: &Path,
     ) -> Result<NemesisProcess> {
         std::fs::write(setup_file, serde_json::to_vec_pretty(setup)?)?;
-        let log = std::fs::File::create(log_file)?;
+        let log = labrys_sanitize::output::open(log_file)?;
         let mut command = Command::new("/proc/self/exe");
         command.args(["nemesis-process", "--setup"]).arg(setup_file).stderr(log);
         command.envs(labrys_sanitize::secrets::environment());
+        command.envs([labrys_sanitize::output::environment()]);
         Ok(NemesisProcess::spawn(command, RESPONSE_TIMEOUT)?)
     }
 

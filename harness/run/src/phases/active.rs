@@ -471,7 +471,8 @@ pub(super) fn begin_history(
         control::request(&Request::Origin)
             .context("telling the supervisor when the history begins")?;
     }
-    let recorder = Arc::new(Recorder::create(test.directory.history(), clock)?);
+    let recorder = Recorder::create(test.directory.history(), clock)?;
+    let recorder = Arc::new(recorder.with_censor(super::masked_events::masked));
     // Reports use this to place the nodes' logs on the history's clock.
     let unix_us = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
     let unix_us = i64::try_from(unix_us).unwrap_or(i64::MAX);

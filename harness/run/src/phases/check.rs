@@ -49,6 +49,7 @@ pub fn check_later(
     directory: &RunDirectory,
     recorded: Recorded,
 ) -> Result<RunOutcome> {
+    directory.link_logs(&system.short_name());
     let system = system
         .unpacked(&directory.system())
         .with_context(|| directory.system().display().to_string())?;

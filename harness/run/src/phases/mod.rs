@@ -10,6 +10,7 @@ mod active;
 mod check;
 mod fail_fast;
 mod hosts;
+mod masked_events;
 mod standalone;
 
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_config::inventory::Obstacle;
 use labrys_programs::Model;
+use labrys_sanitize::output;
 use labrys_testbed::namespaces::TestNamespaces;
 use labrys_workloads::register;
 use tokio::sync::watch;
@@ -88,16 +90,32 @@ pub(crate) async fn run(
     online_checker: Option<OnlineCheckerFn>,
     progress: watch::Sender<Progress>,
 ) -> Result<Ran> {
-    let result = run_unmasked(&setup, online_checker.as_ref(), &progress).await;
     let directory = &setup.directory;
+    let is_simulated = setup.config.capabilities().has_virtual_time;
+    if is_simulated {
+        output::begin_simulated();
+    } else {
+        output::begin(&directory.internal()).context("collecting the output of programs")?;
+    }
+    let result = run_unmasked(&setup, online_checker.as_ref(), &progress).await;
     let package = python_directory(&directory.internal());
     if package.exists()
         && let Err(error) = std::fs::remove_dir_all(&package)
     {
         tracing::warn!("{}: {error}", package.display());
     }
-    // Nodes and clients write their own logs, which can only be masked once they have stopped.
-    match (result, tokio::task::block_in_place(|| directory.mask_secrets(directory.path()))) {
+    if is_simulated {
+        // The simulator masks the files before they leave its memory.
+        return result;
+    }
+    // The files that programs write by themselves can only be masked once those have stopped.
+    let finish = || {
+        let closed = output::close_all().context("completing the logs");
+        let masked = directory.mask_secrets(directory.path());
+        directory.link_logs(&setup.system.short_name());
+        masked.and(closed)
+    };
+    match (result, tokio::task::block_in_place(finish)) {
         (result, Ok(())) => result,
         (Ok(mut outcome), Err(unmasked)) => {
             outcome.warnings().push(format!("{unmasked:#}"));
@@ -129,6 +147,13 @@ async fn run_unmasked(
     let mut deployment = tokio::task::block_in_place(|| {
         Deployment::build(config, system, &workload, &plan.schedule, namespaces.as_ref(), directory)
     })?;
+    if config.capabilities().is_local && !config.is_standalone_command() {
+        deployment.cluster.open_logs().context("creating the logs of the nodes")?;
+        if !config.capabilities().has_virtual_time {
+            // CI uploads them even if it has to kill the run.
+            directory.link_logs(&system.short_name());
+        }
+    }
     if let Source::Program(program) = &mut workload {
         program.environment = deployment.cluster.workload_environment()?;
     }
@@ -218,9 +243,6 @@ async fn run_on(
         record_or_salvage(deployment, test).await?
     };
     test.enter(Phase::Checking);
-    // Mask before the check: a verdict quotes shortened errors, and a secret that was cut short
-    // could no longer be recognized.
-    tokio::task::block_in_place(|| directory.mask_secrets(&directory.history()))?;
     if config.capabilities().has_virtual_time {
         return Ok(Ran::Unchecked(recorded));
     }

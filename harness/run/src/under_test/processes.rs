@@ -2,6 +2,8 @@
 //!
 //! All methods block, so [`super::Cluster`] calls them on a blocking thread.
 
+mod long_logs;
+
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -21,6 +23,7 @@ use labrys_simulator::control::{Request, request};
 use labrys_testbed::lifecycle::{self, DaemonExit, lines_of, read_if_present};
 use labrys_testbed::process::wait_for;
 
+pub(super) use self::long_logs::LongLogs;
 use super::Unhealthy;
 
 /// Time for a signal to take effect. It takes microseconds, unless the machine is overloaded.
@@ -50,6 +53,7 @@ pub struct Processes {
     pub set_up_at: OnceLock<SystemTime>,
     /// When the harness began to stop the nodes.
     pub torn_down_at: OnceLock<SystemTime>,
+    pub long_logs: LongLogs,
 }
 
 /// Log lines shown in an error message: about one screen.
@@ -67,15 +71,22 @@ const RECORDED_LINES: usize = 100;
 /// takes thousands.
 const SEARCHED_LINES: usize = 20_000;
 
+/// The most that those lines may take.
+const SEARCHED_BYTES: usize = 4 << 20;
+
+/// How much of a line is recorded. A log of JSON may have a whole stack trace in one.
+const MAX_LINE_CHARS: usize = 8_000;
+
 /// Returns the last lines of a log, replacing invalid UTF-8. If the crash report begins before
 /// those lines, its first lines are prepended.
 pub(super) fn last_lines(log: &[u8]) -> Vec<String> {
-    let mut lines: Vec<String> = String::from_utf8_lossy(log)
-        .lines()
-        .rev()
-        .take(SEARCHED_LINES)
-        .map(str::to_owned)
-        .collect();
+    let mut lines: Vec<String> =
+        String::from_utf8_lossy(&log[log.len().saturating_sub(SEARCHED_BYTES)..])
+            .lines()
+            .rev()
+            .take(SEARCHED_LINES)
+            .map(|line| line.chars().take(MAX_LINE_CHARS).collect())
+            .collect();
     lines.reverse();
     let start = lines.len().saturating_sub(RECORDED_LINES);
     let report = report_position(&lines).unwrap_or(start).min(start);
@@ -170,6 +181,8 @@ impl Processes {
         let NodeProcess { host, directory, .. } = &self.nodes[node];
         let mut exits = lifecycle::exits(host.as_ref(), directory)?;
         for exit in &mut exits {
+            let Range { start, end } = exit.log_range;
+            exit.log_range = self.position_in_log(node, start)?..self.position_in_log(node, end)?;
             exit.expected = exit.expected || self.ended_on_command(node, exit)?;
         }
         self.excuse_while_others_are_down(node, &mut exits);
@@ -292,11 +305,6 @@ impl Processes {
         Ok(())
     }
 
-    pub fn log(&self, node: usize) -> Result<Vec<u8>> {
-        let NodeProcess { host, spec, .. } = &self.nodes[node];
-        Ok(read_if_present(host.as_ref(), &spec.log_file)?)
-    }
-
     /// Returns the outcomes of the assertions that the node's processes have written.
     pub fn assertions(&self, node: usize) -> Result<Vec<Observation>> {
         Ok(oracles::assertions(self.nodes[node].host.name(), &self.sdk_output(node)?))
@@ -402,7 +410,14 @@ mod tests {
     use super::*;
 
     fn processes(nodes: Vec<NodeProcess>, exits: Exits) -> Processes {
-        Processes { nodes, exits, set_up_at: OnceLock::new(), torn_down_at: OnceLock::new() }
+        let long_logs = LongLogs::searching(vec!["^panic: ".to_owned()], nodes.len());
+        Processes {
+            nodes,
+            exits,
+            set_up_at: OnceLock::new(),
+            torn_down_at: OnceLock::new(),
+            long_logs,
+        }
     }
 
     #[test]
@@ -439,6 +454,7 @@ mod tests {
         assert_eq!(last_lines("x\n".repeat(RECORDED_LINES).as_bytes()).len(), RECORDED_LINES);
         let lines = last_lines(&[b"a\n".repeat(RECORDED_LINES), b"\xff".to_vec()].concat());
         assert_eq!(lines[RECORDED_LINES - 2..], ["a", "\u{fffd}"]);
+        assert_eq!(last_lines(&vec![b'x'; 2 * SEARCHED_BYTES]), ["x".repeat(MAX_LINE_CHARS)]);
     }
 
     #[test]
@@ -469,6 +485,29 @@ mod tests {
             restart: RestartPolicy::default(),
         };
         processes(vec![node], exits)
+    }
+
+    #[test]
+    fn a_long_log_keeps_its_violations_and_says_when_it_cannot() {
+        use std::os::unix::fs::FileExt as _;
+
+        use labrys_sanitize::excess::LIMIT_BYTES;
+        use labrys_sanitize::output::BACKLOG_BYTES;
+
+        let directory = tempfile::tempdir().expect("a directory");
+        let processes = one_node(directory.path(), Exits::default());
+        let file = std::fs::File::create(directory.path().join("log")).expect("a file");
+        let offset = LIMIT_BYTES + (1 << 20);
+        file.write_all_at(b"\npanic: late\n", offset - 1).expect("written");
+        let log = processes.log(0).expect("a log");
+        let position = processes.position_in_log(0, offset).expect("a position") as usize;
+        assert_eq!(&log[position..], b"panic: late\n");
+        assert!((position as u64) < LIMIT_BYTES + (64 << 10));
+        assert_eq!(processes.doubt_of_log(0), None);
+
+        file.set_len(2 * BACKLOG_BYTES).expect("a hole");
+        processes.keep_up_with_log(0, offset);
+        assert!(processes.doubt_of_log(0).is_some());
     }
 
     #[test]

@@ -9,6 +9,9 @@ use regex::Regex;
 
 use super::cluster::{CHECK_TIMEOUT, CommandLine};
 
+/// The most of a log that one poll reads. It bounds the memory and the duration of a poll.
+const POLL_BYTES: u64 = 4 << 20;
+
 /// What is known about a state at one moment of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StateSignal {
@@ -48,6 +51,11 @@ impl StateTracker {
         }
     }
 
+    /// Returns how much of the log has been read.
+    pub fn read_bytes(&self) -> u64 {
+        self.position.map_or(0, |(offset, _)| offset)
+    }
+
     pub fn has_commands(&self) -> bool {
         !self.commands.is_empty()
     }
@@ -60,9 +68,13 @@ impl StateTracker {
         log_file: &Path,
     ) -> (BTreeMap<String, StateSignal>, u64) {
         let (offset, lines) = self.position.unwrap_or_default();
-        let added = host.read_file_from(log_file, offset).unwrap_or_default();
-        let complete =
-            &added[..added.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1)];
+        let added = host.read_part(log_file, offset, POLL_BYTES).unwrap_or_default();
+        let complete = match added.iter().rposition(|byte| *byte == b'\n') {
+            Some(newline) => &added[..=newline],
+            // Waiting for the end of so long a line would stop the tracking.
+            None if added.len() as u64 == POLL_BYTES => &added[..],
+            None => &[],
+        };
         let text = String::from_utf8_lossy(complete);
         self.suspect_polls += u64::from((self.is_suspect)(&text));
         // What a node logged before the run began must not trigger a fault.

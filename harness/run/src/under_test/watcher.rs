@@ -172,7 +172,9 @@ impl Watcher {
                     processes.nodes[node].host.is_supervised() && !tracker.has_commands();
                 let poll = move || {
                     let process = &processes.nodes[node];
-                    (tracker.poll(process.host.as_ref(), &process.spec.log_file), tracker)
+                    let result = tracker.poll(process.host.as_ref(), &process.spec.log_file);
+                    processes.keep_up_with_log(node, tracker.read_bytes());
+                    (result, tracker)
                 };
                 // An error means that the runtime is shutting down.
                 let Ok((result, returned)) = run_poll(is_instant, poll).await else { return };

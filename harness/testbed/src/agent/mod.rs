@@ -68,7 +68,7 @@ pub(crate) use watchdog::Watchdog;
 pub(crate) const HEARTBEAT_TIMEOUT_MS: u64 = 10_000;
 
 /// The agent's files in the node's directory.
-const JOURNAL: &str = "journal.jsonl";
+pub(crate) const JOURNAL: &str = "journal.jsonl";
 const SOCKET: &str = "agent.sock";
 const LOG: &str = "agent.log";
 /// The agent's process identity, so that a stuck agent can be killed.

@@ -134,6 +134,20 @@ impl Host for AgentConnection {
         self.read_file_from(path, 0)
     }
 
+    fn read_part(&self, path: &Path, offset: u64, most_bytes: u64) -> Result<Vec<u8>, HostError> {
+        let mut content = Vec::new();
+        loop {
+            let offset = offset + content.len() as u64;
+            let work = HostWork::ReadFile { path: path.to_owned(), offset };
+            let Bytes(chunk) = self.call_host("read a file", work)?;
+            content.extend(&chunk);
+            if chunk.len() < READ_CHUNK_BYTES || content.len() as u64 >= most_bytes {
+                content.truncate(most_bytes as usize);
+                return Ok(content);
+            }
+        }
+    }
+
     fn read_file_from(&self, path: &Path, offset: u64) -> Result<Vec<u8>, HostError> {
         let mut content = Vec::new();
         self.read_chunks(path, offset, |chunk| {

@@ -11,13 +11,15 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use labrys_config::inventory::is_shell_safe;
 use labrys_host::HostError;
+use labrys_nemesis::Entry;
+use labrys_sanitize::secrets::{self, Stream};
 
 use super::programs::programs;
 use super::transport::SshTransport;
 use super::{SYSTEM_DIRECTORY, SshTestbedConfig, agent_arguments};
 use crate::TestbedNode;
 use crate::agent::protocol::{CleanupReport, MAX_LINE_BYTES, Response, Work, line, read_line};
-use crate::agent::{CONNECT_TIMEOUT, CallError, Caller, Channel, Transport, Watchdog};
+use crate::agent::{CONNECT_TIMEOUT, CallError, Caller, Channel, JOURNAL, Transport, Watchdog};
 use crate::disks::DATA_DIRECTORIES;
 use crate::process::{free_mib, in_parallel};
 
@@ -100,12 +102,12 @@ impl LocalFiles {
             if start > 0 {
                 left_out.push(format!("the start of {}", file.display()));
             }
-            download_file(
-                agent,
-                &directory.join(file),
-                start,
-                &self.nodes.join(agent.node()).join(file),
-            )?;
+            let to = self.nodes.join(agent.node()).join(file);
+            if file == Path::new(JOURNAL) {
+                download_journal(agent, &directory.join(file), &to)?;
+            } else {
+                download_file(agent, &directory.join(file), start, &to)?;
+            }
         }
         Ok((!left_out.is_empty()).then(|| {
             format!("{}: this disk has no room for {}", agent.node(), left_out.join(", "))
@@ -113,24 +115,61 @@ impl LocalFiles {
     }
 }
 
-/// Copies a file, with holes for its zeros. Many systems allocate their logs in advance.
+/// Copies a file, with masks for its secrets and holes for its zeros. Many systems allocate their
+/// logs in advance.
 fn download_file(agent: &impl Caller, path: &Path, start: u64, to: &Path) -> Result<(), HostError> {
-    let failed =
-        |source| HostError::File { host: "this machine".to_owned(), path: to.to_owned(), source };
+    let failed = |source| local_error(to, source);
     let file = to
         .parent()
         .map_or(Ok(()), fs::create_dir_all)
         .and_then(|()| File::create(to))
         .map_err(failed)?;
     let mut length = 0;
-    agent.read_chunks(path, start, |chunk| {
-        if chunk != vec![0; chunk.len()] {
-            file.write_all_at(chunk, length).map_err(failed)?;
+    let mut append = |bytes: Vec<u8>| {
+        if bytes != vec![0; bytes.len()] {
+            file.write_all_at(&bytes, length).map_err(failed)?;
         }
-        length += chunk.len() as u64;
+        length += bytes.len() as u64;
+        Ok(())
+    };
+    let mut stream = None;
+    agent.read_chunks(path, start, |chunk| {
+        append(stream.get_or_insert_with(|| Stream::for_file(chunk)).push(chunk))
+    })?;
+    stream.map_or(Ok(()), |mut stream| append(stream.finish()))?;
+    file.set_len(length).map_err(failed)
+}
+
+/// Copies an agent's journal without the values of the variables that were passed on by name. Only
+/// the agent needs them, to restart its node.
+fn download_journal(agent: &impl Caller, path: &Path, to: &Path) -> Result<(), HostError> {
+    let mut content = Vec::new();
+    agent.read_chunks(path, 0, |chunk| {
+        content.extend(chunk);
         Ok(())
     })?;
-    file.set_len(length).map_err(failed)
+    let mut text = String::new();
+    // A torn last line is left out.
+    for line in String::from_utf8_lossy(&content).split_inclusive('\n') {
+        match serde_json::from_str(line) {
+            Ok(Entry::Daemons { mut daemons }) => {
+                for spec in daemons.values_mut() {
+                    spec.env.retain(|(name, _)| !spec.passed_variables.contains(name));
+                }
+                text += &serde_json::to_string(&Entry::Daemons { daemons }).expect("it was JSON");
+                text.push('\n');
+            }
+            _ if line.ends_with('\n') => text += line,
+            _ => {}
+        }
+    }
+    let made = to.parent().map_or(Ok(()), fs::create_dir_all);
+    made.and_then(|()| fs::write(to, secrets::mask(&text)))
+        .map_err(|source| local_error(to, source))
+}
+
+fn local_error(path: &Path, source: io::Error) -> HostError {
+    HostError::File { host: "this machine".to_owned(), path: path.to_owned(), source }
 }
 
 /// Options of [`heal_machines`].

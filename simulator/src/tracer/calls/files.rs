@@ -40,6 +40,7 @@ pub enum FileSystem {
 #[derive(Default)]
 pub struct Files {
     pub stamps: Stamps,
+    pub written: FxHashMap<FileId, super::logs::Written>,
     devices: BTreeMap<u64, u64>,
     /// The virtual inode numbers of the run's files, and of the host's.
     inodes: [FxHashMap<FileId, u64>; 2],

@@ -19,7 +19,7 @@ use super::arguments::Fd;
 use super::call::{Call, Descriptor, Disposition, Failure, Outcome, is_error};
 use super::options::UDP_SEGMENT;
 use super::sockets::{self, take_error};
-use super::{interfaces, proc, receive, signal_files, traps};
+use super::{interfaces, logs, proc, receive, signal_files, traps};
 use crate::tracer::memory::{Address, Buffer, Pointer};
 use crate::tracer::network::{Protocol, Socket};
 use crate::tracer::sys::{self, Plain, Readable};
@@ -307,6 +307,9 @@ fn write_from(call: &mut Call<'_>, fd: Fd, output: &Output) -> Outcome {
         call.note_write(&descriptor);
         if fd > libc::STDERR_FILENO {
             call.world.messages.note_disk_write(call.machine);
+        }
+        if logs::write_filtered(call, &descriptor)? {
+            return Ok(Disposition::Return(call.pending.bytes.len() as i64));
         }
     }
     if !matches!(descriptor.kind, FileType::Fifo | FileType::Socket) {

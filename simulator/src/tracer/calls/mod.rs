@@ -13,6 +13,7 @@ mod files;
 mod futex;
 mod interfaces;
 mod io;
+mod logs;
 mod options;
 mod paths;
 mod poll;

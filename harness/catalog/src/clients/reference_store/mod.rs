@@ -231,6 +231,10 @@ impl Protocol for ReferenceStore {
         })))
     }
 
+    fn log_patterns(&self) -> Vec<String> {
+        vec!["\"invariant_broken\"".to_owned()]
+    }
+
     fn scan_log(&self, node: &str, log: &[u8]) -> Vec<Observation> {
         // This filter is cheap, so that most lines need not be parsed as JSON.
         let is_relevant = |line: &&[u8]| {

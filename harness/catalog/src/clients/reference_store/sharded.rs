@@ -78,6 +78,10 @@ impl Protocol for ShardedStore {
         ReferenceStore.status(address, from)
     }
 
+    fn log_patterns(&self) -> Vec<String> {
+        ReferenceStore.log_patterns()
+    }
+
     fn scan_log(&self, node: &str, log: &[u8]) -> Vec<Observation> {
         ReferenceStore.scan_log(node, log)
     }

@@ -36,6 +36,11 @@ pub(in crate::under_test) struct CommandLine {
 }
 
 impl Cluster {
+    /// Begins to collect the output of the nodes, which must be on this machine.
+    pub(crate) fn open_logs(&self) -> std::io::Result<()> {
+        self.processes.open_logs()
+    }
+
     /// Expands a command for `node`. Like clients, it runs in the description's directory.
     pub(super) fn line(&self, node: usize, line: &[String]) -> CommandLine {
         let directories = self.settings.node_path(&self.system.description.program_directories);

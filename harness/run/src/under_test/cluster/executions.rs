@@ -15,6 +15,7 @@ use labrys_catalog::description::{RestartPolicy, Role, oracles};
 use labrys_checker::observer::{AssertionOutcome, Observation};
 use labrys_config::invalid;
 use labrys_host::{CLIENTS, DaemonSpec, Host};
+use labrys_sanitize::{output as collected, secrets};
 use labrys_simulator::{control, places};
 use labrys_testbed::image::{EXEC_FAILED, Image, Launcher};
 use labrys_testbed::{HARNESS_ADDRESS, LocalHost};
@@ -159,6 +160,7 @@ impl Cluster {
             let passed = &self.system.description.pass_environment;
             labrys_sanitize::environment::restrict_like_node(&mut command, passed);
             let code = exit_code(&mut command, host.as_ref(), PREPARE_TIMEOUT);
+            let printed = collected::close(&log)?;
             let how = match code.with_context(|| format!("the job `{name}`"))? {
                 Some(0) => return Ok(()),
                 Some(code) => format!("exited with code {code}"),
@@ -168,7 +170,7 @@ impl Cluster {
                 bail!(
                     "the job `{name}` {how}. Last lines of {}:\n    {}",
                     log.display(),
-                    last_lines(&fs::read(&log)?).join("\n    ")
+                    last_lines(&printed).join("\n    ")
                 );
             }
             std::thread::sleep(Duration::from_secs(1));
@@ -209,18 +211,14 @@ impl Cluster {
         } else {
             Vec::new()
         };
-        let text = fs::read(&log)?;
+        let text = collected::close(&log)?;
         if output.join(EXEC_FAILED).is_file() {
             let error = last_lines(&text).join(" ");
             bail!(invalid("command", format!("cannot run `{}`: {error}", execution.words[0])));
         }
         // Reports show each log, so only a command that has failed keeps one of its own.
         if exit_code == Some(0) {
-            File::options()
-                .create(true)
-                .append(true)
-                .open(directory.join("commands.log"))?
-                .write_all(&text)?;
+            collected::open(&directory.join("commands.log"))?.write_all(&text)?;
             fs::remove_file(&log)?;
         }
         let mut results = results_in(&output).with_context(|| output.display().to_string())?;
@@ -261,6 +259,7 @@ impl Cluster {
         let log = create_replacing(log)?;
         let mut command = Command::new(program);
         command.args(arguments).current_dir(directory).env("PWD", directory);
+        secrets::withhold_private(&mut command);
         command.envs(search_path(&self.system.description).map(|path| ("PATH", path)));
         command.envs(environment.iter().cloned());
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
@@ -356,11 +355,11 @@ fn refuse_empty(words: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Creates an empty file. A link that a container has put at `path` is not followed.
+/// Begins an empty log. A link that a container has put at `path` is not followed.
 fn create_replacing(path: &Path) -> Result<File> {
-    let file =
-        File::options().write(true).create(true).truncate(true).custom_flags(O_NOFOLLOW).open(path);
-    file.with_context(|| path.display().to_string())
+    // There is one only if a job is tried again.
+    let _ = fs::remove_file(path);
+    collected::open(path).with_context(|| path.display().to_string())
 }
 
 /// Runs a command, and returns its exit code, 128 plus the signal that has killed it, or `None` if

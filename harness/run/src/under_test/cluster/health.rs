@@ -197,6 +197,7 @@ impl Cluster {
                     });
                 }
                 observations.extend(processes.assertions(node)?);
+                observations.extend(processes.doubt_of_log(node));
                 Ok((observations, watcher::exits_with_log(processes, node)?))
             };
             Ok((0..processes.nodes.len()).map(exits_of).collect::<Vec<Result<_>>>())

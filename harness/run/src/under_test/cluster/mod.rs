@@ -165,6 +165,7 @@ impl Cluster {
                 exits,
                 set_up_at: OnceLock::new(),
                 torn_down_at: OnceLock::new(),
+                long_logs: super::processes::LongLogs::new(system, members.len()),
             }),
             system: system.clone(),
             members,
