@@ -227,3 +227,31 @@ fn relative_links_resolve() {
     }
     assert!(broken.is_empty(), "{broken:#?}");
 }
+
+#[test]
+fn each_promise_names_a_test() {
+    let is_source = |entry: &walkdir::DirEntry| entry.file_name() != "target";
+    let entries = walkdir::WalkDir::new(root()).into_iter().filter_entry(is_source);
+    let sources: String = entries
+        .map(|entry| entry.unwrap().into_path())
+        .filter(|path| path.extension().is_some_and(|ending| ending == "rs"))
+        .map(|path| fs::read_to_string(path).unwrap())
+        .collect();
+    let mut unheld = Vec::new();
+    for page in ["docs/safety.md", "docs/limits.md"] {
+        let text = fs::read_to_string(root().join(page)).unwrap();
+        let lines: Vec<&str> = text.lines().collect();
+        let is_rule = |line: &str| line.starts_with("| ---");
+        for (line, next) in lines.iter().zip(lines.iter().skip(1).chain([&""])) {
+            if !line.starts_with('|') || is_rule(line) || is_rule(next) {
+                continue;
+            }
+            let comment = line.split_once("<!--").and_then(|(_, rest)| rest.split_once("-->"));
+            let exists = |test: &str| sources.contains(&format!("fn {test}("));
+            if !comment.is_some_and(|(tests, _)| tests.split_whitespace().all(exists)) {
+                unheld.push(format!("{page}: {line}"));
+            }
+        }
+    }
+    assert!(unheld.is_empty(), "{unheld:#?}");
+}

@@ -39,6 +39,7 @@ mod real_nodes;
 mod recorders;
 mod release;
 mod roles;
+mod safety;
 mod secrets;
 mod serve;
 mod services;
