@@ -209,26 +209,22 @@ pub(crate) fn display_key(key: impl Display) -> String {
 /// Wraps `text` at spaces into at most `lines` lines of at most `limit` characters. Longer words
 /// are truncated.
 pub fn wrapped(text: &str, limit: usize, lines: usize) -> Vec<String> {
-    let mut wrapped: Vec<String> = Vec::new();
-    for word in text.split(' ') {
-        let is_long = word.chars().count() > limit;
-        let word: String = if is_long {
-            word.chars().take(limit - 1).chain(['…']).collect()
+    let options = textwrap::Options::new(limit)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation)
+        .break_words(false);
+    let fit = |line: &str| {
+        if line.chars().count() > limit {
+            line.chars().take(limit - 1).chain(['…']).collect()
         } else {
-            word.to_owned()
-        };
-        let full = wrapped.len() == lines;
-        match wrapped.last_mut() {
-            Some(line) if line.chars().count() + 1 + word.chars().count() <= limit => {
-                line.push(' ');
-                line.push_str(&word);
-            }
-            Some(line) if full => {
-                line.push_str(" …");
-                break;
-            }
-            _ => wrapped.push(word),
+            line.to_owned()
         }
+    };
+    let all = textwrap::wrap(text, options);
+    let mut wrapped: Vec<String> = all.iter().take(lines).map(|line| fit(line)).collect();
+    if all.len() > lines
+        && let Some(last) = wrapped.last_mut()
+    {
+        last.push_str(" …");
     }
     wrapped
 }

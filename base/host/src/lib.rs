@@ -9,6 +9,7 @@ mod faketime;
 mod host;
 mod network;
 mod placeholders;
+pub mod proc;
 mod process;
 mod text_files;
 

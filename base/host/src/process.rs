@@ -14,11 +14,7 @@ pub struct ProcessIdentity {
 impl ProcessIdentity {
     /// Identifies a process of this machine, even a zombie. `None` if there is no such process.
     pub fn of(pid: i32) -> Option<ProcessIdentity> {
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        // Field 2 is the command name in parentheses, which may itself contain any character.
-        let start_ticks =
-            stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(19)?.parse().ok()?;
-        Some(ProcessIdentity { pid, start_ticks })
+        Some(ProcessIdentity { pid, start_ticks: crate::proc::stat(pid)?.starttime })
     }
 
     /// Identifies this process.

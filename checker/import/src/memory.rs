@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 
+use procfs_core::process::MountInfos;
+use procfs_core::{FromRead as _, ProcessCGroups};
+
 /// The memory of a Mac, which has neither `/proc` nor cgroups.
 static MACOS_BYTES: LazyLock<Option<u64>> = LazyLock::new(|| {
     let output = Command::new("/usr/sbin/sysctl").args(["-n", "hw.memsize"]).output().ok()?;
@@ -27,6 +30,7 @@ fn available_bytes(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
     limits.chain(total_bytes(read)).min()
 }
 
+/// `procfs_core::Meminfo` rejects a file that lacks any of a dozen other fields, as in a sandbox.
 fn total_bytes(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
     let text = read(Path::new("/proc/meminfo"))?;
     let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
@@ -42,39 +46,27 @@ fn total_bytes(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
 fn limit_files(read: &dyn Fn(&Path) -> Option<String>) -> Vec<PathBuf> {
     let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     let mounts = read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
+    let (Ok(groups), Ok(mounts)) =
+        (ProcessCGroups::from_read(groups.as_bytes()), MountInfos::from_read(mounts.as_bytes()))
+    else {
+        return Vec::new();
+    };
     let mut files = Vec::new();
-    // The format is hierarchy:controllers:path. cgroup v2 has hierarchy 0 and no controllers.
-    for line in groups.lines() {
-        let mut parts = line.splitn(3, ':');
-        let (Some(_), Some(controllers), Some(path)) = (parts.next(), parts.next(), parts.next())
-        else {
-            continue;
-        };
-        let (kind, file) = match controllers {
-            "" => ("cgroup2", "memory.max"),
-            named if named.split(',').any(|name| name == "memory") => {
-                ("cgroup", "memory.limit_in_bytes")
-            }
-            _ => continue,
-        };
-        for mount in mounts.lines().filter_map(|line| mount_point(line, kind)) {
-            let group = Path::new(path.trim_start_matches('/'));
-            files.extend(group.ancestors().map(|above| mount.join(above).join(file)));
+    for group in groups.0 {
+        let has_memory = group.controllers.iter().any(|name| name == "memory");
+        for mount in &mounts.0 {
+            let file = match mount.fs_type.as_str() {
+                "cgroup2" if group.hierarchy == 0 => "memory.max",
+                "cgroup" if has_memory && mount.super_options.contains_key("memory") => {
+                    "memory.limit_in_bytes"
+                }
+                _ => continue,
+            };
+            let group = Path::new(group.pathname.trim_start_matches('/'));
+            files.extend(group.ancestors().map(|above| mount.mount_point.join(above).join(file)));
         }
     }
     files
-}
-
-/// Returns the mount point from a line of `/proc/self/mountinfo` (proc(5)), if it is a `kind`
-/// hierarchy that can limit memory.
-pub fn mount_point<'a>(line: &'a str, kind: &str) -> Option<&'a Path> {
-    let (mount_fields, system) = line.split_once(" - ")?;
-    let mut system = system.split_ascii_whitespace();
-    let found = system.next()?;
-    let has_memory =
-        kind == "cgroup2" || system.nth(1)?.split(',').any(|option| option == "memory");
-    (found == kind && has_memory)
-        .then(|| mount_fields.split_ascii_whitespace().nth(4).map(Path::new))?
 }
 
 #[cfg(test)]

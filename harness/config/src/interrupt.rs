@@ -37,7 +37,7 @@ pub fn install_in_child() -> io::Result<()> {
 }
 
 fn install_handlers(can_be_forced: bool) -> io::Result<()> {
-    let ignored = ignored_signals()?;
+    let ignored = ignored_signals();
     if ignored & (1 << (Signal::SIGCHLD as i32 - 1)) != 0 {
         // Stop ignoring SIGCHLD, or the kernel would discard the exit status of each child.
         signal_hook::flag::register(Signal::SIGCHLD as i32, Arc::default())?;
@@ -62,10 +62,8 @@ fn install_handlers(can_be_forced: bool) -> io::Result<()> {
 }
 
 /// Returns the mask `SigIgn` of proc(5); no signal counts as ignored where `/proc` is not mounted.
-fn ignored_signals() -> io::Result<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.map_or(Ok(0), |mask| u64::from_str_radix(mask.trim(), 16).map_err(io::Error::other))
+fn ignored_signals() -> u64 {
+    labrys_host::proc::status(std::process::id().cast_signed()).map_or(0, |status| status.sigign)
 }
 
 /// Returns the signal that this process has received, if any. Costs one atomic load.

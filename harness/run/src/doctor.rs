@@ -13,7 +13,6 @@ use labrys_catalog::system::{System, find_programs};
 use labrys_config::TestbedKind;
 use labrys_faults::types::{DiskKind, Family};
 use labrys_host::{Host, find_libfaketime};
-use labrys_import::memory::mount_point;
 use labrys_nemesis::RuleKind;
 use labrys_testbed::LocalHost;
 use labrys_testbed::disks::{self, Disk};
@@ -227,11 +226,12 @@ fn cgroups() -> ProbeResult {
     let lists_memory = |root: &Path| {
         read(&root.join("cgroup.controllers")).split_whitespace().any(|name| name == "memory")
     };
-    let has_memory = |line: &str| {
-        mount_point(line, "cgroup").is_some()
-            || mount_point(line, "cgroup2").is_some_and(lists_memory)
-    };
-    if read(Path::new("/proc/self/mountinfo")).lines().any(has_memory) {
+    let has_memory = labrys_host::proc::mounts().iter().any(|mount| match mount.fs_type.as_str() {
+        "cgroup" => mount.super_options.contains_key("memory"),
+        "cgroup2" => lists_memory(&mount.mount_point),
+        _ => false,
+    });
+    if has_memory {
         Ok("the memory controller is mounted".to_owned())
     } else {
         Err(degraded("the memory controller is not mounted", ""))

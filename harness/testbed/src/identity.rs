@@ -92,10 +92,8 @@ impl TestbedIdentity {
         if !inode.is_ok_and(|inode| inode == self.pid_namespace) {
             return false;
         }
-        let is_pid_1 = std::fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| {
-            let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
-            numbers.and_then(|numbers| numbers.split_ascii_whitespace().last()) == Some("1")
-        });
+        let numbers = labrys_host::proc::status(pid).and_then(|status| status.nspid);
+        let is_pid_1 = numbers.is_some_and(|numbers| numbers.last() == Some(&1));
         is_pid_1
             && process::identify_live(pid)
                 .is_some_and(|init| init.start_ticks == self.init_start_ticks)

@@ -429,9 +429,8 @@ impl LocalHost {
     fn may_listen_on(&self, daemon: ProcessIdentity, port: u16) -> bool {
         // `tcp6` is missing without IPv6.
         let read = |name| self.read_file(&Path::new(NETWORK_FILES).join(name)).unwrap_or_default();
-        let tables = String::from_utf8_lossy(&["tcp", "tcp6"].map(read).concat()).into_owned();
-        let listeners =
-            tables.lines().filter_map(Socket::parse).filter(|socket| socket.listens_on(port));
+        let sockets = ["tcp", "tcp6"].into_iter().flat_map(|name| Socket::all_in(&read(name)));
+        let listeners = sockets.filter(|socket| socket.listens_on(port));
         let listeners: Vec<_> = listeners.map(|socket| socket.inode).collect();
         let mut processes = std::iter::once(daemon).chain(self.other_processes(daemon));
         processes.any(|process| match process::socket_inodes(process.pid) {

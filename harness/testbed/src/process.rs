@@ -11,7 +11,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use labrys_faults::lines;
-use labrys_host::{ProcessIdentity, Signal};
+use labrys_host::{ProcessIdentity, Signal, proc};
+use procfs_core::process::FDTarget;
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open, pidfd_send_signal};
 use serde::Serialize;
@@ -64,8 +65,7 @@ pub(crate) fn identify_live(pid: i32) -> Option<ProcessIdentity> {
 /// Returns a process's state letter (`R`, `S`, `T`, `Z`, …) and start time from a single read, or
 /// `None` if there is no such process.
 pub(crate) fn state_and_start(pid: i32) -> Option<(char, u64)> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    Some((stat_field(&stat, STATE)?.chars().next()?, stat_field(&stat, START_TIME)?.parse().ok()?))
+    proc::stat(pid).map(|stat| (stat.state, stat.starttime))
 }
 
 /// Returns whether a process has threads besides its main one. The main thread of a dying process
@@ -73,10 +73,7 @@ pub(crate) fn state_and_start(pid: i32) -> Option<(char, u64)> {
 /// ports are released only after that, which takes most of a second for a gigabyte of memory.
 pub(crate) fn has_other_threads(pid: i32) -> bool {
     // Use the count rather than `/proc/PID/task`, whose listing can end early if a thread exits.
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    stat_field(&stat, THREADS)
-        .and_then(|threads| threads.parse::<u32>().ok())
-        .is_some_and(|threads| threads > 1)
+    proc::stat(pid).is_some_and(|stat| stat.num_threads > 1)
 }
 
 /// Returns all PIDs in ascending order.
@@ -91,15 +88,10 @@ pub(crate) fn all() -> std::io::Result<Vec<i32>> {
 
 /// Returns each live process with the pid of its parent. O(processes of the machine).
 fn live_processes() -> Vec<(i32, ProcessIdentity)> {
-    let with_parent = all().unwrap_or_default().into_iter().filter_map(|number| {
-        let stat = std::fs::read_to_string(format!("/proc/{number}/stat")).ok()?;
-        let field = |field| stat_field(&stat, field);
-        let is_alive = !matches!(field(STATE)?, "Z" | "X" | "x");
-        let identity =
-            ProcessIdentity { pid: number, start_ticks: field(START_TIME)?.parse().ok()? };
-        is_alive.then_some((field(PARENT)?.parse::<i32>().ok()?, identity))
-    });
-    with_parent.collect()
+    let stats = all().unwrap_or_default().into_iter().filter_map(proc::stat);
+    let live = stats.filter(|stat| !matches!(stat.state, 'Z' | 'X' | 'x'));
+    live.map(|stat| (stat.ppid, ProcessIdentity { pid: stat.pid, start_ticks: stat.starttime }))
+        .collect()
 }
 
 /// Returns the live descendants of a process.
@@ -162,9 +154,9 @@ pub(crate) fn socket_inodes(pid: i32) -> std::io::Result<Vec<u64>> {
     for descriptor in std::fs::read_dir(format!("/proc/{pid}/fd"))? {
         match std::fs::read_link(descriptor?.path()) {
             Ok(target) => {
-                let target = target.to_string_lossy();
-                let inode = target.strip_prefix("socket:[").and_then(|rest| rest.strip_suffix(']'));
-                inodes.extend(inode.and_then(|inode| inode.parse::<u64>().ok()));
+                if let Ok(FDTarget::Socket(inode)) = target.to_string_lossy().parse() {
+                    inodes.push(inode);
+                }
             }
             // Closed in the meantime.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
@@ -192,19 +184,6 @@ pub(crate) fn system_signal(signal: Signal) -> rustix::process::Signal {
         Signal::Kill => rustix::process::Signal::KILL,
         Signal::Terminate => rustix::process::Signal::TERM,
     }
-}
-
-/// Field numbers of `/proc/PID/stat` as in proc(5), starting at 1.
-const STATE: usize = 3;
-const PARENT: usize = 4;
-const THREADS: usize = 20;
-const START_TIME: usize = 22;
-
-/// Returns field `number` of a `/proc/PID/stat` line. `number` must be at least 3. Field 2 is the
-/// command name in parentheses, which may itself contain spaces and parentheses.
-fn stat_field(stat: &str, number: usize) -> Option<&str> {
-    let (_, after_name) = stat.rsplit_once(')')?;
-    after_name.split_ascii_whitespace().nth(number.checked_sub(3)?)
 }
 
 /// Returns `PATH` plus the `sbin` directories, which hold `ip` and `iptables` but may be missing
@@ -262,14 +241,6 @@ pub fn write_atomically(path: &Path, content: &[u8]) -> std::io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn stat_fields_follow_a_name_with_parentheses_and_spaces() {
-        let stat = "17 (a b) (c) S 1 17 17 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 1 0 4711 0";
-        assert_eq!(stat_field(stat, STATE), Some("S"));
-        assert_eq!(stat_field(stat, START_TIME), Some("4711"));
-        assert_eq!(stat_field("nonsense", STATE), None);
-    }
 
     #[test]
     fn this_process_has_a_start_time_and_process_zero_has_none() {

@@ -6,6 +6,8 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 
 use labrys_host::{Host, SharedNetwork};
+use procfs_core::net::TcpNetEntries;
+use procfs_core::{ExplicitSystemInfo, FromReadSI as _};
 
 use crate::LocalHost;
 use crate::namespaces::namespace_inode;
@@ -21,11 +23,23 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    pub fn parse(line: &str) -> Option<Socket> {
-        let words: Vec<_> = line.split_ascii_whitespace().collect();
-        let port =
-            |field: usize| u16::from_str_radix(words.get(field)?.split_once(':')?.1, 16).ok();
-        Some(Socket { port: port(1)?, remote_port: port(2)?, inode: words.get(9)?.parse().ok()? })
+    /// Parses a table. One of UDP has the same columns, and some of the same states.
+    pub fn all_in(table: &[u8]) -> Vec<Socket> {
+        // Only the byte order is used.
+        let system = ExplicitSystemInfo {
+            boot_time_secs: 0,
+            ticks_per_second: 0,
+            page_size: 0,
+            is_little_endian: cfg!(target_endian = "little"),
+        };
+        let entries = TcpNetEntries::from_read(table, &system).into_iter().flat_map(|it| it.0);
+        entries
+            .map(|entry| Socket {
+                port: entry.local_address.port(),
+                remote_port: entry.remote_address.port(),
+                inode: entry.inode,
+            })
+            .collect()
     }
 
     pub fn listens_on(&self, port: u16) -> bool {
@@ -41,10 +55,8 @@ fn read(pid: i32, name: &str) -> String {
 
 /// Returns all sockets of `protocol` in the network of a process.
 fn table(pid: i32, protocol: &str) -> Vec<Socket> {
-    (read(pid, protocol) + &read(pid, &format!("{protocol}6")))
-        .lines()
-        .filter_map(Socket::parse)
-        .collect()
+    let tables = [read(pid, protocol), read(pid, &format!("{protocol}6"))];
+    tables.iter().flat_map(|table| Socket::all_in(table.as_bytes())).collect()
 }
 
 /// Returns the inodes of the sockets of those processes that still exist and may be inspected.

@@ -37,6 +37,7 @@ use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 use labrys_faults::types::{Lost, PowerLoss};
+use labrys_host::proc;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
 use nix::sys::signal::{Signal, kill};
@@ -237,16 +238,8 @@ impl Ext4 {
     /// Enables direct I/O on the loop device, so that syncs take time instead of completing in the
     /// page cache. Best effort: not every backing file system supports it.
     fn enable_direct_io(&self) {
-        let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-        let device = |line: &str| {
-            let (mount, source) = line.split_once(" - ")?;
-            let is_our_mount = mount
-                .split(' ')
-                .nth(4)
-                .is_some_and(|mount_point| Path::new(mount_point) == self.directory);
-            is_our_mount.then(|| source.split(' ').nth(1).map(str::to_owned))?
-        };
-        if let Some(device) = mounts.lines().rev().find_map(device) {
+        let mount = proc::mounts().into_iter().rfind(|mount| mount.mount_point == self.directory);
+        if let Some(device) = mount.and_then(|mount| mount.mount_source) {
             let _ = run("losetup", &["--direct-io=on", "--", &device]);
         }
     }

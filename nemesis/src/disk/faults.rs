@@ -143,7 +143,6 @@ fn failure(fault: DiskFault, operation: Operation, has_fired: bool) -> Option<Fa
 
 /// Returns the pid of a thread's process. The thread is blocked on this request, so it exists.
 fn process_of(thread: u32) -> i32 {
-    let status = std::fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default();
-    let group = status.lines().find_map(|line| line.strip_prefix("Tgid:"));
-    group.and_then(|group| group.trim().parse().ok()).unwrap_or(thread.cast_signed())
+    let thread = thread.cast_signed();
+    labrys_host::proc::status(thread).map_or(thread, |status| status.tgid)
 }

@@ -136,11 +136,9 @@ pub(super) fn kill_tree(daemon: ProcessIdentity, action: PointAction, time: &Tim
 
 /// Returns whether `thread` belongs to the process `ancestor` or to one of its descendants.
 fn is_in_process_tree(thread: i32, ancestor: i32) -> bool {
-    let status = std::fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default();
-    let field =
-        |name| status.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<i32>().ok());
-    field("Tgid:") == Some(ancestor)
-        || field("PPid:").is_some_and(|parent| parent > 1 && is_in_process_tree(parent, ancestor))
+    labrys_host::proc::status(thread).is_some_and(|status| {
+        status.tgid == ancestor || status.ppid > 1 && is_in_process_tree(status.ppid, ancestor)
+    })
 }
 
 #[cfg(test)]

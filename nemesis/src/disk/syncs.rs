@@ -171,6 +171,7 @@ pub(super) fn msync_addresses(thread: u32) -> Option<Range<u64>> {
 /// fault of another thread, so it must not be called on the thread that serves requests.
 pub(super) fn mapped_range(thread: u32, ino: Ino, addresses: &Range<u64>) -> Option<Range<u64>> {
     let maps = fs::read(format!("/proc/{thread}/maps")).ok()?;
+    // `procfs_core` panics on some paths that begin with `/SYSV`.
     let part = |line: &str| {
         let [mapped, _, offset, _, inode] =
             line.split(' ').take(5).collect::<Vec<_>>().try_into().ok()?;

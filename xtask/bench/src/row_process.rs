@@ -22,6 +22,7 @@ use nix::sys::resource::{Resource, UsageWho, getrusage, setrlimit};
 use nix::sys::signal::{Signal, killpg};
 use nix::sys::time::TimeValLike as _;
 use nix::unistd::{Pid, getpgrp};
+use procfs_core::process::Status;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -148,7 +149,7 @@ fn check_row(
 ) -> anyhow::Result<Checked> {
     let history = row.recipe().history(Seed(seed))?;
     // The checker enforces its own limit; this is a backstop for memory that it does not track.
-    let data_bytes = status_bytes("VmData")?;
+    let data_bytes = status_bytes(|status| status.vmdata)?;
     limit_memory(
         data_bytes + memory_limit_bytes as u64 + memory_limit_bytes as u64 / 2 + (64 << 20),
     )?;
@@ -156,7 +157,7 @@ fn check_row(
     // of the history. That is harmless, because generating needs no more memory than the history
     // itself.
     let _ = std::fs::write("/proc/self/clear_refs", "5");
-    let loaded_bytes = status_bytes("VmRSS")?;
+    let loaded_bytes = status_bytes(|status| status.vmrss)?;
     send(&Reply::Ready)?;
     let spec = CheckSpec {
         allow_vacuous: true,
@@ -193,7 +194,7 @@ fn check_row(
         cpu_milliseconds: milliseconds(cpu_time),
         rounds: times.len(),
         loaded_bytes,
-        peak_bytes: status_bytes("VmHWM")?,
+        peak_bytes: status_bytes(|status| status.vmhwm)?,
     })
 }
 
@@ -245,11 +246,8 @@ fn cpu_used_by(who: UsageWho) -> anyhow::Result<Duration> {
     )?))
 }
 
-/// Reads a size from `/proc/self/status`.
-pub(crate) fn status_bytes(name: &str) -> anyhow::Result<u64> {
-    let text = std::fs::read_to_string("/proc/self/status")?;
-    let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    let kibibytes =
-        line.and_then(|rest| rest.trim().strip_suffix("kB")?.trim().parse::<u64>().ok());
-    Ok(1024 * kibibytes.with_context(|| format!("/proc/self/status has no {name}"))?)
+/// Returns a size from `/proc/self/status`, in bytes.
+pub(crate) fn status_bytes(field: fn(Status) -> Option<u64>) -> anyhow::Result<u64> {
+    let kibibytes = labrys_host::proc::status(std::process::id().cast_signed()).and_then(field);
+    Ok(1024 * kibibytes.context("/proc/self/status lacks a size")?)
 }

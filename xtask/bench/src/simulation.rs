@@ -121,9 +121,9 @@ fn config(runs: &Runs, seed: u64, length: Duration) -> anyhow::Result<Config> {
 pub(crate) fn execute(runs: &Runs) -> anyhow::Result<Cost> {
     let mut cost = Cost::default();
     // The long run comes first, because memory freed by earlier runs would hide its allocations.
-    let before_bytes = status_bytes("VmRSS")?;
+    let before_bytes = status_bytes(|status| status.vmrss)?;
     let long = simulate(&config(runs, 1, MEMORY_LENGTH)?, Budget::unlimited(), false)?;
-    cost.held_bytes = status_bytes("VmHWM")?.saturating_sub(before_bytes);
+    cost.held_bytes = status_bytes(|status| status.vmhwm)?.saturating_sub(before_bytes);
     cost.held_after_s = long.simulated.as_secs_f64();
     drop(long);
     for seed in 1..=runs.seeds {

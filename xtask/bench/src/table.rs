@@ -5,13 +5,13 @@ use std::fmt::Display;
 /// Describes the CPU and the kernel.
 pub(crate) fn machine() -> String {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-    let processors = read("/proc/cpuinfo");
-    let model =
-        processors.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
+    let processors: Option<procfs_core::CpuInfo> =
+        procfs_core::FromRead::from_file("/proc/cpuinfo").ok();
+    let model = processors.as_ref().and_then(|processors| processors.model_name(0));
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     format!(
         "{}, {cores} cores, Linux {}",
-        model.map_or("unknown CPU", |(_, name)| name),
+        model.unwrap_or("unknown CPU"),
         read("/proc/sys/kernel/osrelease").trim(),
     )
 }

@@ -36,6 +36,9 @@ use std::collections::BTreeMap;
 use std::io::{Error, ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 
+use object::LittleEndian;
+use object::elf::{FileHeader64, PT_INTERP};
+use object::read::elf::{FileHeader as _, ProgramHeader as _};
 use serde::{Deserialize, Serialize};
 
 /// The start time that processes under libfaketime see on all clocks. The value is arbitrary.
@@ -193,21 +196,11 @@ pub fn is_go(head: &[u8]) -> bool {
 
 /// Returns whether a 64-bit little-endian ELF file lacks a `PT_INTERP` header.
 fn has_no_interpreter(head: &[u8]) -> bool {
-    const MAGIC: &[u8] = b"\x7fELF\x02\x01";
-    const PT_INTERP: usize = 3;
-    let number = |at: usize, bytes: usize| -> Option<usize> {
-        let bytes = head.get(at..at.checked_add(bytes)?)?;
-        Some(bytes.iter().rev().fold(0, |number, byte| number << 8 | usize::from(*byte)))
-    };
-    let kinds = || -> Option<Vec<usize>> {
-        let first = number(32, 8)?;
-        let size = number(54, 2)?;
-        let count = number(56, 2)?;
-        (0..count).map(|index| number(first.checked_add(index * size)?, 4)).collect()
-    };
+    let segments = FileHeader64::<LittleEndian>::parse(head)
+        .and_then(|header| header.program_headers(header.endian()?, head));
     // If the headers are beyond the first page, assume dynamic linking. The running process is
     // checked later.
-    head.starts_with(MAGIC) && kinds().is_some_and(|kinds| !kinds.contains(&PT_INTERP))
+    segments.is_ok_and(|segments| segments.iter().all(|it| it.p_type(LittleEndian) != PT_INTERP))
 }
 
 /// A fake clock as a linear function of the machine's clock.

@@ -51,7 +51,7 @@ fn a_file_without_a_clock_setting_is_read_as_none() {
 /// Builds the first page of an ELF file with program headers of these types.
 fn program(kinds: &[u32]) -> Vec<u8> {
     let mut head = vec![0; 64];
-    head[..6].copy_from_slice(b"\x7fELF\x02\x01");
+    head[..7].copy_from_slice(b"\x7fELF\x02\x01\x01");
     head[32] = 64;
     head[54] = 56;
     head[56] = u8::try_from(kinds.len()).unwrap();

@@ -71,16 +71,10 @@ fn inline(fault: &TimedFault) -> String {
 
 /// Wraps a line of text into TOML comment lines.
 fn wrapped_comment(text: &str) -> String {
-    let mut comment = "#".to_owned();
-    let mut used = 1;
-    for word in text.split_whitespace() {
-        let length = word.chars().count();
-        if used > 1 && used + length >= LINE_CHARS {
-            comment += "\n#";
-            used = 1;
-        }
-        comment += &format!(" {word}");
-        used += 1 + length;
-    }
-    comment + "\n"
+    let options = textwrap::Options::new(LINE_CHARS)
+        .initial_indent("# ")
+        .subsequent_indent("# ")
+        .word_splitter(textwrap::WordSplitter::NoHyphenation)
+        .break_words(false);
+    textwrap::fill(text.trim(), options).trim_end().to_owned() + "\n"
 }

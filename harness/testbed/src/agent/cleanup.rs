@@ -141,14 +141,9 @@ fn marked_processes(directory: &Path) -> Vec<(ProcessIdentity, String)> {
 
 /// Mounts strictly below a directory, the innermost first.
 fn mounts_below(directory: &Path) -> Vec<String> {
-    let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-    let points =
-        mounts.lines().filter_map(|line| line.split_ascii_whitespace().nth(1)).map(str::to_owned);
-    let mut below: Vec<String> = points
-        .filter(|point| Path::new(point) != directory && Path::new(point).starts_with(directory))
-        .collect();
-    below.reverse();
-    below
+    let points = labrys_host::proc::mounts().into_iter().rev().map(|mount| mount.mount_point);
+    let below = points.filter(|point| point != directory && point.starts_with(directory));
+    below.map(|point| point.display().to_string()).collect()
 }
 
 /// Cleans up the node in `directory` using only its journal: stops its agent, if any, and then

@@ -1,10 +1,11 @@
 //! [`Program`]: an executable to upload, identified by its checksum.
 
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use labrys_config::inventory::{Inventory, is_shell_safe};
+use object::read::elf::FileHeader as _;
+use object::{LittleEndian, ReadCache, elf};
 use sha2::{Digest, Sha256};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,11 +57,10 @@ pub(super) fn programs(inventory: &Inventory, node_program: Option<&Path>) -> Re
 
 /// Reads `e_machine` from the header of a program (elf(5)).
 fn architecture_of(program: &Path) -> Result<&'static str> {
-    let mut header = [0; 20];
-    std::fs::File::open(program)?.read_exact(&mut header)?;
-    match header {
-        [0x7f, b'E', b'L', b'F', .., 62, 0] => Ok("x86_64"),
-        [0x7f, b'E', b'L', b'F', .., 183, 0] => Ok("aarch64"),
+    let file = ReadCache::new(std::fs::File::open(program)?);
+    match elf::FileHeader64::parse(&file).map(|header| header.e_machine(LittleEndian)) {
+        Ok(elf::EM_X86_64) => Ok("x86_64"),
+        Ok(elf::EM_AARCH64) => Ok("aarch64"),
         _ => bail!("it is not a program for x86-64 or arm64"),
     }
 }
@@ -88,6 +88,13 @@ impl Program {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_architecture_of_a_program_is_in_its_header() {
+        let own = architecture_of(&std::env::current_exe().expect("a path"));
+        assert_eq!(own.expect("an ELF file"), std::env::consts::ARCH);
+        assert!(architecture_of(Path::new("/etc/passwd")).is_err());
+    }
 
     #[test]
     fn a_program_is_identified_by_its_sha256_sum() {

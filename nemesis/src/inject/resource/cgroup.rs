@@ -15,6 +15,8 @@ use std::time::Duration;
 
 use labrys_faults::types::{Limit, LimitMechanism};
 use labrys_host::{Host, ProcessIdentity};
+use procfs_core::process::MountInfos;
+use procfs_core::{FromRead as _, ProcessCGroups};
 
 use super::limit::{cat, limit_in};
 use crate::inject::injector::{Node, StepError, StepResult};
@@ -59,31 +61,25 @@ fn parent(directory: &str) -> &str {
 /// Finds a process's memory cgroup from `/proc/self/mountinfo` (proc(5)) and `/proc/PID/cgroup`
 /// (cgroups(7)).
 fn current(mounts: &str, groups: &str) -> Option<(LimitMechanism, String)> {
-    let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
-    let line = |matches: fn(&str) -> bool| {
-        let mut lines = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
-        lines.find(|(controllers, _)| matches(controllers)).map(|(_, path)| path)
-    };
-    let v1 = mount(mounts, "cgroup", has_memory).zip(line(has_memory));
-    let v2 = || mount(mounts, "cgroup2", |_| true).zip(line(str::is_empty));
-    let (by, ((root, mounted_at), path)) = match v1 {
+    let mounts = MountInfos::from_read(mounts.as_bytes()).ok()?.0;
+    let groups = ProcessCGroups::from_read(groups.as_bytes()).ok()?.0;
+    // The options of a v1 hierarchy list its controllers.
+    let v1 = mounts
+        .iter()
+        .find(|mount| mount.fs_type == "cgroup" && mount.super_options.contains_key("memory"))
+        .zip(groups.iter().find(|group| group.controllers.iter().any(|name| name == "memory")));
+    let v2 = mounts
+        .iter()
+        .find(|mount| mount.fs_type == "cgroup2")
+        .zip(groups.iter().find(|group| group.hierarchy == 0));
+    let (by, (mount, group)) = match v1 {
         Some(found) => (LimitMechanism::CgroupV1, found),
-        None => (LimitMechanism::CgroupV2, v2()?),
+        None => (LimitMechanism::CgroupV2, v2?),
     };
     // A container may mount only a subtree; cgroups outside it are unreachable.
-    let path = if root == "/" { path } else { path.strip_prefix(root)? };
-    (!path.starts_with("/..")).then(|| (by, format!("{mounted_at}{}", path.trim_end_matches('/'))))
-}
-
-/// Returns the root and mount point of a hierarchy. The superblock options list its controllers.
-fn mount<'m>(mounts: &'m str, kind: &str, has: fn(&str) -> bool) -> Option<(&'m str, &'m str)> {
-    mounts.lines().find_map(|line| {
-        let (mount_fields, fs_fields) = line.split_once(" - ")?;
-        let mut fs_fields = fs_fields.split(' ');
-        let mut mount_fields = mount_fields.split(' ').skip(3);
-        (fs_fields.next() == Some(kind) && has(fs_fields.nth(1)?))
-            .then_some((mount_fields.next()?, mount_fields.next()?))
-    })
+    let path = group.pathname.strip_prefix(mount.root.trim_end_matches('/'))?;
+    let directory = format!("{}{}", mount.mount_point.display(), path.trim_end_matches('/'));
+    (!path.starts_with("/..")).then_some((by, directory))
 }
 
 pub(super) fn set(host: &dyn Host, cgroup: &str, file: &str, text: &str) -> StepResult {

@@ -15,6 +15,8 @@
 
 use labrys_faults::types::{Effect, Limit, LimitMechanism, ResourceFault};
 use labrys_host::{Host, ProcessIdentity};
+use procfs_core::FromRead as _;
+use procfs_core::process::Status;
 
 use super::limit::{cat, fault_of, others_with, plan, planned};
 use super::rlimit::Resource;
@@ -24,7 +26,7 @@ use crate::inject::injector::{Injector, Node, StepError, StepResult};
 
 pub(in crate::inject) struct Memory;
 
-const DATA: Resource = Resource { option: "data", line: "Max data size" };
+const DATA: Resource = Resource { option: "data", of: |limits| limits.max_data_size };
 
 impl Injector for Memory {
     /// The daemon may die, so it must be restartable.
@@ -173,7 +175,6 @@ fn record_refusals(node: &Node<'_>, limit: &Limit) {
 /// Returns the memory that counts against RLIMIT_DATA.
 fn data_kib(host: &dyn Host, process: ProcessIdentity) -> Result<u64, StepError> {
     let status = cat(host, &format!("/proc/{}/status", process.pid))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmData:"));
-    let kib = line.and_then(|line| line.split_whitespace().next()?.parse().ok());
+    let kib = Status::from_read(status.as_bytes()).ok().and_then(|status| status.vmdata);
     Ok(kib.ok_or("its memory use is unknown")?)
 }

@@ -6,15 +6,17 @@
 
 use labrys_faults::types::{Effect, Limit, LimitMechanism};
 use labrys_host::{Host, ProcessIdentity};
+use procfs_core::FromRead as _;
+use procfs_core::process::{self, LimitValue, Limits};
 
 use super::limit::{cat, limit_in, others_with, plan, plan_for};
 use crate::inject::injector::{Injector, Node, StepError, StepResult};
 
-/// A resource's names in `prlimit` and in `/proc/PID/limits`.
+/// A resource's name in `prlimit`, and its line in `/proc/PID/limits`.
 #[derive(Clone, Copy)]
 pub(super) struct Resource {
     pub option: &'static str,
-    pub line: &'static str,
+    pub of: fn(Limits) -> process::Limit,
 }
 
 impl Resource {
@@ -27,11 +29,11 @@ impl Resource {
     /// Reads a process's soft limit: a number or `unlimited`.
     pub fn limit(self, host: &dyn Host, process: ProcessIdentity) -> Result<String, StepError> {
         let limits = cat(host, &format!("/proc/{}/limits", process.pid))?;
-        let line = limits.lines().find_map(|line| line.strip_prefix(self.line));
-        Ok(line
-            .and_then(|line| line.split_whitespace().next())
-            .ok_or("its limits are unknown")?
-            .to_owned())
+        let limits = Limits::from_read(limits.as_bytes()).map_err(|_| "its limits are unknown")?;
+        Ok(match (self.of)(limits).soft_limit {
+            LimitValue::Value(value) => value.to_string(),
+            LimitValue::Unlimited => "unlimited".to_owned(),
+        })
     }
 
     pub fn set(self, host: &dyn Host, process: ProcessIdentity, limit: &str) -> StepResult {
@@ -57,7 +59,7 @@ impl Resource {
 /// the limit can still be used.
 pub(in crate::inject) struct Descriptors;
 
-const OPEN_FILES: Resource = Resource { option: "nofile", line: "Max open files" };
+const OPEN_FILES: Resource = Resource { option: "nofile", of: |limits| limits.max_open_files };
 
 impl Injector for Descriptors {
     fn prepare(&self, node: &Node<'_>) -> StepResult {

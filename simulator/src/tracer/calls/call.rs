@@ -149,16 +149,14 @@ impl Signals {
     pub fn of(tid: Tid) -> Result<Signals, Error> {
         let status =
             std::fs::read(format!("/proc/{tid}/status")).doing("reading a thread's signals")?;
-        let status = String::from_utf8_lossy(&status);
-        let field = |name: &str| {
-            let text = status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
-            u64::from_str_radix(text.trim(), 16).doing("parsing a thread's signals")
-        };
-        let ignored = field("SigIgn:")? | (IGNORED_BY_DEFAULT & !field("SigCgt:")?);
+        // The name of a thread need not be UTF-8.
+        let status: procfs_core::process::Status =
+            procfs_core::FromRead::from_read(String::from_utf8_lossy(&status).as_bytes())
+                .doing("parsing a thread's signals")?;
         Ok(Signals {
-            pending: field("SigPnd:")? | field("ShdPnd:")?,
-            blocked: field("SigBlk:")?,
-            ignored,
+            pending: status.sigpnd | status.shdpnd,
+            blocked: status.sigblk,
+            ignored: status.sigign | (IGNORED_BY_DEFAULT & !status.sigcgt),
         })
     }
 

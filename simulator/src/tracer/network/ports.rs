@@ -128,6 +128,7 @@ impl Ports {
     /// Returns the Unix sockets of the run that have not been closed.
     pub fn open_sockets() -> BTreeSet<SocketId> {
         let table = std::fs::read("/proc/self/net/unix").unwrap_or_default();
+        // `procfs_core` rejects the whole table if the name of one socket is not text.
         let inode = |line: &str| line.split_ascii_whitespace().nth(6)?.parse().ok();
         String::from_utf8_lossy(&table).lines().filter_map(inode).collect()
     }

@@ -72,16 +72,13 @@ pub struct Stat {
 impl Stat {
     /// Returns `None` if the thread is gone.
     pub fn read(tid: Tid) -> Option<Stat> {
-        let text = std::fs::read(format!("/proc/{tid}/task/{tid}/stat")).ok()?;
-        let text = String::from_utf8_lossy(&text);
-        let fields: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').collect();
-        let number = |index: usize| fields.get(index)?.parse::<u64>().ok();
-        let state = fields.first()?.chars().next()?;
+        let stat: procfs_core::process::Stat =
+            procfs_core::FromRead::from_file(format!("/proc/{tid}/task/{tid}/stat")).ok()?;
         Some(Stat {
-            state,
-            parent: fields.get(1)?.parse().ok()?,
-            group: fields.get(2)?.parse().ok()?,
-            cpu_time: Duration::from_millis((number(11)? + number(12)?) * 1_000 / TICKS_PER_SECOND),
+            state: stat.state,
+            parent: stat.ppid,
+            group: stat.pgrp,
+            cpu_time: Duration::from_millis((stat.utime + stat.stime) * 1_000 / TICKS_PER_SECOND),
         })
     }
 }

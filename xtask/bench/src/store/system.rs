@@ -185,14 +185,8 @@ impl Cluster {
         let mut ticks = 0.0;
         for host in &self.hosts {
             let Some(daemon) = host.daemon()? else { continue };
-            // The fields `utime` and `stime`.
-            for field in std::fs::read_to_string(format!("/proc/{}/stat", daemon.pid))?
-                .split(' ')
-                .skip(13)
-                .take(2)
-            {
-                ticks += field.parse::<f64>()?;
-            }
+            let stat = labrys_host::proc::stat(daemon.pid).context("a node has exited")?;
+            ticks += (stat.utime + stat.stime) as f64;
         }
         Ok(ticks / TICKS_PER_SECOND)
     }
@@ -202,11 +196,9 @@ impl Cluster {
         let mut sum = 0;
         for host in &self.hosts {
             let Some(daemon) = host.daemon()? else { continue };
-            let file = PathBuf::from(format!("/proc/{}/io", daemon.pid));
-            let text =
-                std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
-            let line = text.lines().find_map(|line| line.strip_prefix("write_bytes: "));
-            sum += line.and_then(|number| number.parse::<u64>().ok()).unwrap_or(0);
+            let io: procfs_core::process::Io =
+                procfs_core::FromRead::from_file(format!("/proc/{}/io", daemon.pid))?;
+            sum += io.write_bytes;
         }
         Ok(sum)
     }

@@ -78,30 +78,19 @@ fn milliseconds(time_ms: f64) -> String {
 
 /// Describes the machine and the file system.
 pub(super) fn machine(directory: &Path) -> String {
-    let read = |file: &str| std::fs::read_to_string(file).unwrap_or_default();
-    let memory = read("/proc/meminfo");
-    let memory_kb =
-        memory.split_whitespace().nth(1).and_then(|number| number.parse::<u64>().ok()).unwrap_or(0);
-    let mounts = read("/proc/self/mounts");
-    let (device, kind) = file_system(&mounts, directory);
+    let memory: procfs_core::ProcResult<procfs_core::Meminfo> =
+        procfs_core::FromRead::from_file("/proc/meminfo");
+    let mounts = labrys_host::proc::mounts();
+    let above = mounts.iter().filter(|mount| directory.starts_with(&mount.mount_point));
+    let nearest = above.max_by_key(|mount| mount.mount_point.as_os_str().len());
+    let kind = nearest.map_or("?", |mount| &mount.fs_type);
+    let device = nearest.and_then(|mount| mount.mount_source.as_deref()).unwrap_or("?");
     let machine = table::machine();
-    let memory_gib = memory_kb >> 20;
+    let memory_gib = memory.map_or(0, |memory| memory.mem_total >> 30);
     format!(
         "Machine: {machine}, {memory_gib} GiB, data on {kind} ({device}). All nodes and clients \
          share it."
     )
-}
-
-/// Returns the device and type of the file system that contains `directory`.
-fn file_system<'a>(mounts: &'a str, directory: &Path) -> (&'a str, &'a str) {
-    let mut best = (0, "?", "?");
-    for line in mounts.lines() {
-        let [device, point, kind, ..] = line.split(' ').collect::<Vec<_>>()[..] else { continue };
-        if directory.starts_with(point) && point.len() >= best.0 {
-            best = (point.len(), device, kind);
-        }
-    }
-    (best.1, best.2)
 }
 
 #[cfg(test)]
@@ -135,15 +124,5 @@ mod tests {
         ));
         assert!(text.contains("| put | 3 | 64 | 256 B | etcd | 100 | 70 | 1.50 ms |"));
         assert!(text.contains("| failover | labrys-store | 3.00 ms | 20 ms | 0.50 × |"), "{text}");
-    }
-
-    #[test]
-    fn the_file_system_is_that_of_the_nearest_mount_point() {
-        let mounts = "/dev/a / ext4 rw 0 0\ntmpfs /tmp tmpfs rw 0 0\n/dev/b /tmp/deep xfs rw 0 0\n";
-        let kind = |path: &str| file_system(mounts, Path::new(path)).1;
-        assert_eq!(
-            (kind("/home/x"), kind("/tmp/x"), kind("/tmp/deep/x")),
-            ("ext4", "tmpfs", "xfs")
-        );
     }
 }

@@ -288,10 +288,8 @@ fn target_of(call: &libc::seccomp_notif, memory: &File) -> Option<SocketAddr> {
 
 /// Duplicates the socket of a call, which any thread of its process may have made.
 fn socket_of(call: &libc::seccomp_notif) -> io::Result<OwnedFd> {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", call.pid))?;
-    let pid = status
-        .lines()
-        .find_map(|line| Pid::from_raw(line.strip_prefix("Tgid:")?.trim().parse().ok()?));
+    let status = labrys_host::proc::status(call.pid.cast_signed());
+    let pid = status.and_then(|status| Pid::from_raw(status.tgid));
     let process = pidfd_open(pid.ok_or(Errno::SRCH)?, PidfdFlags::empty())?;
     Ok(pidfd_getfd(process, call.data.args[0] as i32, PidfdGetfdFlags::empty())?)
 }
