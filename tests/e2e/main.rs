@@ -23,6 +23,7 @@ mod errors;
 mod etcd_defects;
 mod fail_fast;
 mod fixes;
+mod floods;
 mod gate;
 mod hostile;
 mod hosts;

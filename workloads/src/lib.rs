@@ -15,6 +15,7 @@ pub mod client;
 pub mod clients;
 pub mod generator;
 pub mod keys;
+pub mod replies;
 mod shared;
 pub mod testing;
 mod workloads;

@@ -156,6 +156,7 @@ struct CheckResponse {
 #[serde(deny_unknown_fields)]
 struct Violation {
     name: Option<String>,
+    #[serde(deserialize_with = "crate::process::message")]
     message: String,
     #[serde(default)]
     operations: Vec<u64>,
@@ -256,7 +257,9 @@ fn check_whole(
         ([first, rest @ ..], _) => {
             (Validity::Invalid, format!("{} (and {} more)", first.message, rest.len()))
         }
-        ([], Some(reason)) => (Validity::Unknown(UnknownKind::NothingTested), reason),
+        ([], Some(reason)) => {
+            (Validity::Unknown(UnknownKind::NothingTested), crate::process::shortened(reason))
+        }
         ([], None) if !has_ok => (
             Validity::Unknown(UnknownKind::NothingTested),
             "nothing was checked: no operation succeeded".to_owned(),

@@ -34,7 +34,10 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 const GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// Interval at which a deadline is polled.
 const TICK: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
+/// A response to `step` may have a thousand states.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
+/// The longest message of a program that is kept. A traceback has a few thousand characters.
+const MAX_MESSAGE_CHARS: usize = 20_000;
 const MAX_QUOTED_CHARS: usize = 200;
 
 /// A program failed, or broke the protocol. The message may have several lines, e.g. a traceback.
@@ -46,10 +49,23 @@ pub struct ProgramError(String);
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Failure {
-    #[serde(rename = "error")]
+    #[serde(rename = "error", deserialize_with = "message")]
     pub problem: String,
     #[serde(rename = "error_operation")]
     pub operation: Option<u64>,
+}
+
+/// Cuts a message off at [`MAX_MESSAGE_CHARS`].
+pub(crate) fn shortened(message: String) -> String {
+    match message.char_indices().nth(MAX_MESSAGE_CHARS) {
+        Some((end, _)) => format!("{}…", &message[..end]),
+        None => message,
+    }
+}
+
+/// Deserializes a message, [`shortened`].
+pub(crate) fn message<'de, D: serde::Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+    String::deserialize(from).map(shortened)
 }
 
 impl From<String> for Failure {
@@ -279,13 +295,20 @@ impl Process {
                 let length =
                     self.output.read(&mut self.buffer).map_err(|error| error.to_string())?;
                 let chunk = &self.buffer[..length];
+                if line.len() + length > MAX_RESPONSE_BYTES {
+                    return Err(format!(
+                        "it printed a line above the limit of {} MiB. Print logs to standard \
+                         error, and keep states small",
+                        MAX_RESPONSE_BYTES >> 20
+                    ));
+                }
                 line.extend_from_slice(chunk);
                 let end = chunk.iter().position(|&byte| byte == b'\n');
                 match end {
                     _ if length == 0 => return Err(self.describe_exit()),
                     Some(end) if end + 1 == length && request.is_empty() => return Ok(Some(line)),
-                    None if line.len() <= MAX_RESPONSE_BYTES => {}
-                    _ => return Err(malformed_response(&line, "")),
+                    None => {}
+                    Some(_) => return Err(malformed_response(&line, "")),
                 }
             } else if is_writable {
                 match self.input.write(request) {
@@ -328,9 +351,10 @@ impl Process {
 /// Returns the response, or the error with which the program responded. Fails if the line is
 /// neither.
 fn parse<T: DeserializeOwned>(line: &[u8]) -> Result<Result<T, Failure>, String> {
+    labrys_workloads::replies::check_nesting(line).map_err(|what| format!("it {what}"))?;
     serde_json::from_slice(line).map(Ok).or_else(|error| {
         // A syntax error adds nothing to the quoted line.
-        let why = if error.is_data() { format!(": {error}") } else { String::new() };
+        let why = if error.is_data() { shortened(format!(": {error}")) } else { String::new() };
         serde_json::from_slice(line).map(Err).map_err(|_| malformed_response(line, &why))
     })
 }

@@ -347,6 +347,8 @@ async fn round_trip(running: &mut Running, line: &[u8]) -> Result<Completion, St
         Ok(_) => {}
         Err(problem) => return Err(describe_exit(running, &problem.to_string()).await),
     }
+    crate::replies::check_nesting(reply.as_bytes())
+        .map_err(|what| format!("the program {what}"))?;
     let parsed: Completion = serde_json::from_slice(&with_exact_numbers(reply.as_bytes()))
         .map_err(|problem| {
             // Syntax errors add nothing to the quoted line.

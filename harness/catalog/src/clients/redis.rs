@@ -136,7 +136,13 @@ impl RegisterProtocol for Redis {
                 "unexpected array reply of {} elements",
                 items.len()
             ))),
-            Reply::Garbled(line) => Ok(Response::Unreadable(format!("`{line}` is not a reply"))),
+            Reply::Garbled(line) => {
+                Ok(Response::Unreadable(format!("`{line:.200}` is not a reply")))
+            }
+            Reply::TooLong => Ok(Response::Unreadable(format!(
+                "the reply is above the limit of {} MiB",
+                MAX_REPLY_BYTES >> 20
+            ))),
         }
     }
 }
@@ -180,25 +186,43 @@ enum Reply {
     Error(String),
     /// A line that is not the start of any RESP reply.
     Garbled(String),
+    /// More than [`MAX_REPLY_BYTES`] in all.
+    TooLong,
 }
 
 async fn call(connection: &mut Connection, command: &[String]) -> Result<Reply, String> {
     let words = command.iter().map(|word| format!("${}\r\n{word}\r\n", word.len()));
     let request = format!("*{}\r\n{}", command.len(), words.collect::<String>());
     connection.write_all(request.as_bytes()).await.map_err(|error| error.to_string())?;
+    let mut limited = connection.take(MAX_REPLY_BYTES as u64);
+    match read_reply(&mut limited).await {
+        Err(_) if limited.limit() == 0 => Ok(Reply::TooLong),
+        reply => reply,
+    }
+}
+
+/// A connection that ends where the reply has reached its limit.
+type Limited<'a> = tokio::io::Take<&'a mut Connection>;
+
+async fn read_reply(connection: &mut Limited<'_>) -> Result<Reply, String> {
     let head = read_line(connection).await?;
     let (kind, rest) = head.split_at_checked(1).unwrap_or_default();
-    match kind {
-        "+" | ":" => Ok(Reply::Text(rest.to_owned())),
-        "-" => Ok(Reply::Error(rest.to_owned())),
-        "$" | "*" if rest == "-1" => Ok(Reply::Nil),
-        "$" | "*" if length(&head).is_err() => Ok(Reply::Garbled(head)),
-        "$" => Ok(Reply::Text(read_bulk_string(connection, &head).await?)),
-        "*" => {
+    match (kind, rest.parse::<usize>()) {
+        ("+" | ":", _) => Ok(Reply::Text(rest.to_owned())),
+        ("-", _) => Ok(Reply::Error(rest.to_owned())),
+        ("$" | "*", _) if rest == "-1" => Ok(Reply::Nil),
+        ("$" | "*", Ok(length)) if length > MAX_REPLY_BYTES => Ok(Reply::TooLong),
+        ("$", Ok(length)) => Ok(Reply::Text(read_bulk_string(connection, length).await?)),
+        ("*", Ok(count)) => {
             let mut items = Vec::new();
-            for _ in 0..length(&head)? {
+            for _ in 0..count {
                 let head = read_line(connection).await?;
-                items.push(read_bulk_string(connection, &head).await?);
+                match head.strip_prefix('$').and_then(|length| length.parse().ok()) {
+                    Some(length) if length > MAX_REPLY_BYTES => return Ok(Reply::TooLong),
+                    Some(length) => items.push(read_bulk_string(connection, length).await?),
+                    // Arrays do not nest in any reply that this client expects.
+                    None => return Ok(Reply::Garbled(head)),
+                }
             }
             Ok(Reply::List(items))
         }
@@ -206,31 +230,20 @@ async fn call(connection: &mut Connection, command: &[String]) -> Result<Reply, 
     }
 }
 
-/// Reads a line of at most [`MAX_REPLY_BYTES`], and returns it without its CRLF.
-async fn read_line(connection: &mut Connection) -> Result<String, String> {
+/// Reads a line, and returns it without its CRLF.
+async fn read_line(connection: &mut Limited<'_>) -> Result<String, String> {
     let mut line = Vec::new();
-    let mut limited = connection.take(MAX_REPLY_BYTES as u64);
-    limited.read_until(b'\n', &mut line).await.map_err(|error| error.to_string())?;
+    connection.read_until(b'\n', &mut line).await.map_err(|error| error.to_string())?;
     let text = line
         .strip_suffix(b"\r\n")
-        .ok_or("the connection was closed, or a line of the reply is too long or lacks its CRLF")?;
+        .ok_or("the connection was closed, or a line of the reply lacks its CRLF")?;
     Ok(String::from_utf8_lossy(text).into_owned())
 }
 
-/// Reads the bulk string whose header line is `head`.
-async fn read_bulk_string(connection: &mut Connection, head: &str) -> Result<String, String> {
-    let mut bytes = vec![0; length(head)? + "\r\n".len()];
+async fn read_bulk_string(connection: &mut Limited<'_>, length: usize) -> Result<String, String> {
+    let mut bytes = vec![0; length + "\r\n".len()];
     connection.read_exact(&mut bytes).await.map_err(|error| error.to_string())?;
-    bytes.truncate(bytes.len() - "\r\n".len());
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
-}
-
-/// Parses the length in the header line of a bulk string or an array.
-fn length(head: &str) -> Result<usize, String> {
-    let length = head.get(1..).and_then(|length| length.parse().ok());
-    length
-        .filter(|length| *length <= MAX_REPLY_BYTES)
-        .ok_or_else(|| format!("`{head}` has no valid length"))
+    Ok(String::from_utf8_lossy(&bytes[..length]).into_owned())
 }
 
 #[cfg(test)]
@@ -254,6 +267,8 @@ mod tests {
             (replies_with("hello\r\n"), UNREADABLE),
             (replies_with("$many\r\n"), UNREADABLE),
             (replies_with("$99999999\r\n"), UNREADABLE),
+            (replies_with("+".repeat(MAX_REPLY_BYTES)), UNREADABLE),
+            (replies_with("*1\r\n".repeat(999)), UNREADABLE),
             (replies_and_closes("$5\r\n12"), UNKNOWN),
             (replies_and_closes(""), UNKNOWN),
             (replies_with(""), TIMED_OUT),

@@ -314,6 +314,8 @@ fn status(call: &Call<'_>, tid: Tid, real: &str) -> String {
     let line = |(name, value): (&str, &str)| match name {
         "State" => Some(format!("{name}:\t{}\n", state(call, tid, value.trim()))),
         "TracerPid" => Some(format!("{name}:\t0\n")),
+        // Parsers require it. The real one depends on the descriptors that Labrys has inherited.
+        "FDSize" => Some(format!("{name}:\t256\n")),
         "VmRSS" | "VmHWM" => Some(format!("{name}:\t{} kB\n", RESIDENT_BYTES / 1024)),
         _ => STATUS_FIELDS.contains(&name).then(|| format!("{name}:{value}\n")),
     };

@@ -403,7 +403,13 @@ impl Agent {
     }
 
     fn respond(&self, id: u64, answer: Response) {
-        self.link.send(&FromAgent::Response { id, answer });
+        let mut response = FromAgent::Response { id, answer };
+        // The harness would give up the machine for good.
+        if line(&response).is_ok_and(|line| line.len() as u64 > MAX_LINE_BYTES) {
+            let why = format!("its output is above the limit of {} MiB", MAX_LINE_BYTES >> 20);
+            response = FromAgent::Response { id, answer: refusal("(a request)", why) };
+        }
+        self.link.send(&response);
     }
 
     fn execute(&self, work: Work) -> Response {

@@ -66,6 +66,20 @@ fn process_in(answer: Response) -> ProcessIdentity {
 }
 
 #[test]
+fn a_response_above_the_limit_fails_only_its_request() {
+    let fixture = fixture(LONG_TIMEOUT_MS);
+    let (mut stream, _) = fixture.hello(1);
+    // In JSON, each of these bytes takes six.
+    let args = ["-c", "3000000", "/dev/zero"].map(str::to_owned).into();
+    let work = Work::Host(HostWork::Run { program: "head".to_owned(), args, within_ms: None });
+    send(stream.get_ref(), &ToAgent::Request { id: 1, work });
+    let answer = refusal("(a request)", "its output is above the limit of 16 MiB");
+    assert_eq!(receive(&mut stream), FromAgent::Response { id: 1, answer });
+    send(stream.get_ref(), &ToAgent::Heartbeat { received: 1 });
+    assert_eq!(receive(&mut stream), FromAgent::Heartbeat);
+}
+
+#[test]
 fn requests_scheduled_after_shutdown_are_rejected() {
     let fixture = fixture(LONG_TIMEOUT_MS);
     let session = fixture.session();
