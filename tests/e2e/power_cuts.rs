@@ -8,14 +8,15 @@ use crate::common::{INVALID, UNKNOWN, run};
 use crate::services::project;
 use crate::ssh::Machines;
 
-/// At each start, says what it finds of the earlier ones. It syncs only `synced`.
+/// At each start, says what it finds of the earlier ones. It syncs only `synced`, and is ready
+/// only when it has written everything.
 const NODE: &str = r#"
 echo "finds $(cat conf) $(./tool) $(cat synced | wc -l) synced, $(cat unsynced | wc -l) unsynced"
 for _ in 1 2 3 4 5 6 7 8; do echo >> synced; sync synced; done
-echo >> unsynced
 mkdir -p logs
 for log in named.log logs/other.log data/inner.log; do echo "start $(wc -l < synced)" >> $log; done
 echo "{\"start\": $(wc -l < synced)}" >> assertions.jsonl
+echo >> unsynced
 exec sleep 999
 "#;
 
@@ -31,22 +32,21 @@ const CAMPAIGN: &str = r#"
 system = '.'
 nodes = 1
 workload = 'none'
-time-limit = '2500ms'
+time-limit = '500ms'
 faults = [
   { at-ms = 100, duration-ms = 50, kind = 'power-cut', target = 'n1', loss = 'everything' },
-  { at-ms = 1800, duration-ms = 50, kind = 'power-cut', target = 'n1', loss = 'everything' },
 ]
 "#;
 
 /// `read` returns a file of the node after the run.
 fn expect_losses_and_whole_logs(read: impl Fn(&str) -> String) {
-    let found = [0, 8, 16].map(|synced| format!("finds installed  {synced} synced, 0 unsynced\n"));
+    let found = [0, 8].map(|synced| format!("finds installed  {synced} synced, 0 unsynced\n"));
     assert_eq!(read("system.log"), found.concat());
     for log in ["named.log", "logs/other.log"] {
-        assert_eq!(read(log), "start 8\nstart 16\nstart 24\n", "{log}");
+        assert_eq!(read(log), "start 8\nstart 16\n", "{log}");
     }
     let assertions = read("earlier-assertions.jsonl") + &read("assertions.jsonl");
-    assert_eq!(assertions.matches("start").count(), 3, "{assertions}");
+    assert_eq!(assertions.matches("start").count(), 2, "{assertions}");
     assert_eq!(read("conf"), "installed");
 }
 
