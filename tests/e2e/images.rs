@@ -136,6 +136,7 @@ fn a_power_cut_loses_the_unsynced_writes_of_an_image() {
         .labrys(&test)
         .expect_code(UNKNOWN)
         .expect_words(&["n1 wrote /srv/", "`container.volumes`"]);
+    assert!(project.read("labrys-runs/latest/verdict.json").contains("no power cut reaches"));
 }
 
 #[cfg(target_arch = "x86_64")]

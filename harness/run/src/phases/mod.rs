@@ -387,6 +387,9 @@ async fn record(
 
     test.enter(Phase::TearingDown);
     warnings.extend(active.stop_observing().await?);
+    if let Some(doubt) = cluster.doubt_of_power_cuts(&plan.schedule) {
+        active.record(doubt)?;
+    }
     active.record_external_exits(deployment)?;
     if cluster.has_disk_faults() {
         warnings.extend(cluster.unprotected_data());

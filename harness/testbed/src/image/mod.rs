@@ -17,6 +17,7 @@ mod launch;
 mod machine;
 mod root;
 mod source;
+mod unreached;
 mod user;
 
 pub use cache::{Image, fetch};
@@ -27,4 +28,5 @@ pub use container::{
 pub use launch::{EXEC_FAILED, LAUNCH_FAILED, launch};
 pub use machine::THIS_MACHINE;
 pub use source::INSTALL_IMAGE_TOOLS;
+pub use unreached::file_in_working_directory;
 pub use user::User;

@@ -4,7 +4,11 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use labrys_catalog::description::oracles::ASSERTION_FILES;
+use labrys_checker::observer::Observation;
+use labrys_checker::verdict::{UnknownKind, Validity};
+use labrys_faults::types::{Fault, PointAction, Schedule, Scheduled};
 use labrys_testbed::disks;
+use labrys_testbed::image::file_in_working_directory;
 
 use super::Cluster;
 use crate::under_test::NodeProcess;
@@ -36,6 +40,31 @@ impl Cluster {
             Ok(disks::link_outside(host.as_ref(), directory, &names)?)
         })
         .await
+    }
+
+    /// Returns a doubt if the run has power cuts, and a container has written to its working
+    /// directory. That is part of its writable layer, which cannot be on a disk of ours.
+    pub(crate) fn doubt_of_power_cuts(&self, schedule: &Schedule) -> Option<Observation> {
+        let cuts_power = |scheduled: &Scheduled| {
+            matches!(
+                scheduled.fault,
+                Fault::PowerCut { .. } | Fault::IoPoint { action: PointAction::PowerCut, .. }
+            )
+        };
+        if !schedule.faults.iter().any(cuts_power) {
+            return None;
+        }
+        let nodes = self.node_names().into_iter().zip(&self.members);
+        let mut containers = nodes.filter(|(_, member)| member.description.image.is_some());
+        let (name, file) = containers
+            .find_map(|(name, _)| file_in_working_directory(&name).map(|file| (name, file)))?;
+        let reason = format!(
+            "{name} wrote {} in the working directory of its container, where no power cut \
+             reaches. Put the file into a directory of `container.volumes`",
+            file.display()
+        );
+        let unknown = Validity::Unknown(UnknownKind::NothingTested);
+        Some(Observation::check_result("power-cuts-reach-data", unknown, &reason))
     }
 
     /// Tells a node's disk, if it has one, that what follows is the node's own doing.
