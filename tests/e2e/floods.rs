@@ -8,7 +8,7 @@ use std::process::Command;
 use labrys_prerequisites::requires;
 use tempfile::TempDir;
 
-use crate::common::{ENVIRONMENT, Finished, INVALID, binary, finish};
+use crate::common::{Finished, INVALID, USAGE, binary, finish};
 use crate::services::project;
 
 const ENDLESS: &str = "exec cat /dev/zero";
@@ -47,7 +47,7 @@ fn program(provides: &str, reply: &str) -> String {
 fn system_with_client(reply: &str) -> String {
     let client = format!("while read -r line; do {reply}; done");
     format!("start = ['sleep', '999']\nready = ['true']\nclient = ['sh', '-c', '''{client}''']\n")
-        + "defaults.nodes = 1"
+        + "port = 1\ndefaults.nodes = 1"
 }
 
 #[test]
@@ -59,17 +59,16 @@ fn a_model_or_a_checker_is_stopped_at_a_limit() {
     ] {
         let files = [("h.jsonl", HISTORY), ("model", &program(provides, reply))];
         let (checked, _) = capped(&files, "check h.jsonl --model ./model");
-        checked.expect_one_clear_error(ENVIRONMENT, &["./model failed", words]);
+        checked.expect_one_clear_error(USAGE, &["./model failed", words]);
     }
 }
 
 #[test]
 fn a_long_message_is_shortened_and_its_violation_kept() {
     let long = "head -c 5000000 /dev/zero | tr '\\0' x";
-    for (start, end, code) in [
-        (r#"{"violations":[{"message":""#, r#""}]}"#, INVALID),
-        (r#"{"error":""#, r#""}"#, ENVIRONMENT),
-    ] {
+    for (start, end, code) in
+        [(r#"{"violations":[{"message":""#, r#""}]}"#, INVALID), (r#"{"error":""#, r#""}"#, USAGE)]
+    {
         let reply = format!("printf '{start}too long '; {long}; echo '{end}'");
         let files = [("h.jsonl", HISTORY), ("model", &program("check", &reply))];
         let (checked, _) = capped(&files, "check h.jsonl --model ./model");
@@ -83,24 +82,22 @@ fn a_workload_is_stopped_at_a_limit() {
     let workload = program("generate", DEEP).replace("]}'", "],\"model\":\"register\"}'");
     let files = [("system.toml", system.as_str()), ("workload", &workload)];
     let (tested, _) = capped(&files, &format!("{TEST} --workload ./workload"));
-    tested.expect_one_clear_error(ENVIRONMENT, &["workload failed", "limit of 100 levels"]);
+    tested.expect_one_clear_error(USAGE, &["workload failed", "limit of 100 levels"]);
 }
 
 #[test]
 fn a_client_is_stopped_at_a_limit() {
-    for (reply, words) in [(DEEP, "limit of 100 levels")] {
-        let (tested, _) = capped(&[("system.toml", &system_with_client(reply))], TEST);
-        assert!(tested.code > Some(INVALID), "{tested:?}");
-        tested.expect_words(&[words]);
-    }
+    let (tested, _) = capped(&[("system.toml", &system_with_client(DEEP))], TEST);
+    assert!(tested.code > Some(INVALID), "{tested:?}");
+    tested.expect_words(&["limit of 100 levels"]);
 }
 
 #[test]
 fn the_deepest_value_of_a_client_is_judged_and_can_be_checked_again() {
     let value = format!("{}7{}", r#"{"a":["#.repeat(49) + "[", "]".to_owned() + &"]}".repeat(49));
-    let system = system_with_client(&format!(
-        r#"case $line in *read*) echo '{{"type":"ok","value":{value}}}';; *) echo '{{"type":"ok"}}'; esac"#
-    ));
+    let read = format!(r#"echo '{{"type":"ok","value":{value}}}'"#);
+    let other = r#"echo '{"type":"fail","error":"precondition-failed"}'"#;
+    let system = system_with_client(&format!("case $line in *read*) {read};; *) {other};; esac"));
     let (tested, directory) = capped(&[("system.toml", &system)], TEST);
     tested.expect_code(INVALID);
     crate::common::run(directory.path(), "check labrys-runs/latest").expect_code(INVALID);

@@ -79,10 +79,10 @@ fn a_cut_reaches_the_working_directory_on_ext4() {
 #[ignore = "slow: uploads Labrys to a machine"]
 fn a_cut_reaches_the_working_directory_over_ssh() {
     let machines = Machines::three();
-    fs::create_dir(machines.path("db")).unwrap();
-    machines.write("db/node.sh", NODE);
-    machines.write("db/system.toml", SYSTEM);
-    machines.write("c.toml", &CAMPAIGN.replace("'.'", "'./db'"));
+    fs::create_dir(machines.path("system")).unwrap();
+    machines.write("system/node.sh", NODE);
+    machines.write("system/system.toml", SYSTEM);
+    machines.write("c.toml", &CAMPAIGN.replace("'.'", "'./system'"));
     machines.run("test c.toml --seed 1 --testbed ssh --hosts hosts.toml").expect_code(0);
     let read = |name: &str| machines.read(&format!("labrys-runs/latest/nodes/n1/{name}"));
     expect_losses_and_whole_logs(read);
@@ -90,10 +90,12 @@ fn a_cut_reaches_the_working_directory_over_ssh() {
 
 #[test]
 fn a_line_that_a_cut_takes_from_a_log_still_counts() {
-    for (log, code) in [("named.log", INVALID), ("data/inner.log", INVALID)] {
+    for log in ["named.log", "data/inner.log"] {
         let node = format!("[ -s synced ] || echo 'panic: lost' >> {log}\n{NODE}");
         let project = project(&[("node.sh", &node), ("system.toml", SYSTEM), ("c.toml", CAMPAIGN)]);
-        run(project.path(), "sim c.toml --seed 1").expect_code(code).expect_words(&["panic: lost"]);
+        run(project.path(), "sim c.toml --seed 1")
+            .expect_code(INVALID)
+            .expect_words(&["panic: lost"]);
     }
 }
 
