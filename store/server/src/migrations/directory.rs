@@ -24,6 +24,8 @@ use crate::machine::{Machine, MachineOptions};
 use crate::snapshots::{database_name, database_numbers, remove_database};
 use crate::wal::{self, RecoveredLog, Repair};
 
+/// An empty file that stays in the directory.
+pub(super) const MIGRATED: &str = "migrated-from-log-2";
 const TEMPORARY: &str = "wal-migrated.tmp";
 /// The part of a snapshot that is in memory at a time.
 const CHUNK_BYTES: u64 = 1024 * 1024;
@@ -177,6 +179,9 @@ fn copy(
 }
 
 fn commit(disk: &mut dyn Disk, name: &str, segment: &[u8]) -> Result<(), StorageError> {
+    disk.remove(MIGRATED).map_err(cannot("remove", MIGRATED))?;
+    disk.create(MIGRATED).map_err(cannot("create", MIGRATED))?;
+    disk.sync_directory().map_err(cannot_sync("the data directory"))?;
     let failed = cannot("write", TEMPORARY);
     disk.remove(TEMPORARY).map_err(failed)?;
     disk.create(TEMPORARY).map_err(failed)?;

@@ -15,6 +15,8 @@ mod directory;
 pub(crate) mod tests;
 mod v554f3b77;
 
+use std::path::Path;
+
 use crate::disk::StorageError;
 
 pub use directory::migrate;
@@ -28,6 +30,12 @@ pub fn is_needed_after(error: &StorageError) -> bool {
         (v554f3b77::PAGES, crate::database::FORMAT_VERSION),
     ]
     .contains(&(found, supported))
+}
+
+/// Returns whether a data directory has been migrated from a version whose nodes cannot be peers
+/// of this one.
+pub(crate) fn was_migrated(data_directory: &Path) -> bool {
+    data_directory.join(directory::MIGRATED).exists()
 }
 
 /// Returns the translation of the rows in a backup, if `version` is an earlier one.

@@ -71,6 +71,14 @@ fn unpack(sample: &Path) -> TempDir {
     directory
 }
 
+/// Returns the old sample, of which `node1` has been migrated.
+pub(crate) fn migrated_directory() -> TempDir {
+    let directory = unpack(&stored().join("554f3b77/store"));
+    let disk = crate::disk::RealDisk::open(&directory.path().join("node1")).unwrap();
+    super::migrate(Box::new(disk), NodeId(1), MachineOptions::default()).unwrap();
+    directory
+}
+
 /// The files of a directory, by name.
 type Files = BTreeMap<String, Vec<u8>>;
 
@@ -185,6 +193,7 @@ fn crash_at_every_point(node: u64, between: impl Fn(&SimulatedDisk, u64)) {
         disk.lose_power(&mut |_| 0);
         start(&disk, node).unwrap_or_else(|error| panic!("long after point {point}: {error}"));
         assert!(content(&disk, node) == whole, "after point {point}");
+        assert!(disk.read(super::directory::MIGRATED).is_ok(), "after point {point}");
         if !has_crashed {
             assert!(point > 20, "the migration has only {point} points");
             break;
