@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{
     Broken, CheckVerdict, Evidence, IsolationAnomaly, MinimalHistory, MinimalOperation,
     NonLinearizable, Validity, Verdict,
@@ -318,9 +317,10 @@ pub(crate) fn statements<'a>(
         };
         let start_ns = |index: &u64| {
             let event = history.event(*index)?;
-            let Ok(Observation::Command { took_ms, .. }) = Observation::of(event) else {
-                return time_of(index);
-            };
+            // Decoding the whole event of a command is slow if thousands of its tests have failed.
+            let took_ms =
+                event.value.get("took-ms").and_then(|ms| u64::try_from(ms.as_int()?).ok());
+            let Some(took_ms) = took_ms else { return time_of(index) };
             Some(event.time_ns.saturating_sub(took_ms.saturating_mul(1_000_000)))
         };
         proof.from_ns = events.iter().filter_map(start_ns).fold(proof.from_ns, u64::min);

@@ -67,9 +67,16 @@ impl Circumstances<'_> {
             if let Err(error) = tests.add(report) {
                 judgement.add_undecided(
                     UnknownKind::Incomplete,
-                    format!("wrote a file that is not JUnit XML to {{results}}: {error}"),
+                    format!("wrote a file to {{results}} that is not read as JUnit XML: {error}"),
                 );
             }
+        }
+        if tests.has_more_failures {
+            let how = format!("has more failed tests than the {} listed", tests.failures.len());
+            judgement.add_undecided(UnknownKind::Limit, how);
+        }
+        for excess in &executed.results.excesses {
+            judgement.add_undecided(UnknownKind::Limit, excess);
         }
         judgement.skipped_tests = tests.skipped;
         match executed.exit_code {

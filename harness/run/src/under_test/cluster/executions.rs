@@ -34,6 +34,12 @@ use crate::under_test::processes::last_lines;
 /// The variable that names the directory in which our recorders leave a copy of each history.
 const HISTORIES_VARIABLE: &str = "LABRYS_HISTORIES";
 
+/// Maximum size of the test reports and assertions of one execution. A test takes a few hundred
+/// bytes, or some kilobytes with its output.
+const MAX_RESULT_BYTES: u64 = 64 << 20;
+/// Maximum size of a history that a command records: millions of operations.
+const MAX_HISTORY_BYTES: u64 = 512 << 20;
+
 /// A directory that may contain the commands of a test template.
 pub struct CommandDirectory {
     /// See [`Execution::node`].
@@ -90,6 +96,8 @@ pub struct Results {
     pub histories: Vec<PathBuf>,
     /// The content of each file of JUnit XML.
     pub test_reports: Vec<String>,
+    /// Why files were not read whole. Each text completes a sentence that begins with the command.
+    pub excesses: Vec<String>,
 }
 
 impl Cluster {
@@ -385,31 +393,55 @@ fn exit_code(command: &mut Command, host: &dyn Host, within: Duration) -> Result
 /// Returns the results in a command's `output` directory, and moves its histories to where a
 /// container cannot replace them.
 fn results_in(output: &Path) -> Result<Results> {
+    /// Enough to see whether a file is a report.
+    const START_BYTES: u64 = 4096;
     let mut results = Results::default();
+    let mut left_bytes = MAX_RESULT_BYTES;
     for entry in WalkDir::new(output).sort_by_file_name() {
         let file = entry?.into_path();
         let extension = file.extension().unwrap_or_default();
         if extension != "jsonl" && extension != "xml" {
             continue;
         }
+        let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let is_history = extension == "jsonl" && name.starts_with("history");
+        let opened =
+            File::options().read(true).custom_flags(O_NOFOLLOW | O_NONBLOCK).open(&file)?;
+        let size_bytes = opened.metadata()?.len();
+        if is_history && size_bytes > MAX_HISTORY_BYTES {
+            results.excesses.push(format!(
+                "recorded {name}, which is larger than {} MiB. Run `labrys check` on it",
+                MAX_HISTORY_BYTES >> 20
+            ));
+            continue;
+        }
+        // The start of a file that is too large may have a failed assertion.
+        let is_whole = is_history || size_bytes <= left_bytes;
+        let read_bytes = if is_whole { size_bytes } else { left_bytes.max(START_BYTES) };
         let mut content = Vec::new();
-        File::options()
-            .read(true)
-            .custom_flags(O_NOFOLLOW | O_NONBLOCK)
-            .open(&file)?
-            .read_to_end(&mut content)?;
+        opened.take(read_bytes).read_to_end(&mut content)?;
+        let excess = || {
+            format!(
+                "wrote more than {} MiB of reports and assertions, so {name} is not read whole. \
+                 Leave the output of tests out of them",
+                MAX_RESULT_BYTES >> 20
+            )
+        };
         if extension == "xml" {
             let xml = String::from_utf8_lossy(&content);
             // Other tools write XML too. An empty file is a report that was never finished.
-            if xml.contains("<testsuite") || xml.trim().is_empty() {
-                results.test_reports.push(xml.into_owned());
-                // Otherwise a CI job that collects all JUnit files would report this one too.
-                fs::remove_file(file)?;
+            if !xml.contains("<testsuite") && !xml.trim().is_empty() {
+                continue;
             }
-        } else if file
-            .file_name()
-            .is_some_and(|name| name.as_encoded_bytes().starts_with(b"history"))
-        {
+            if is_whole {
+                left_bytes -= size_bytes;
+                results.test_reports.push(xml.into_owned());
+            } else {
+                results.excesses.push(excess());
+            }
+            // Otherwise a CI job that collects all JUnit files would report this one too.
+            fs::remove_file(file)?;
+        } else if is_history {
             for part in labrys_history::split_parts(content) {
                 let history =
                     output.with_extension(format!("history-{}.jsonl", results.histories.len() + 1));
@@ -418,6 +450,10 @@ fn results_in(output: &Path) -> Result<Results> {
             }
             fs::remove_file(file)?;
         } else {
+            left_bytes = left_bytes.saturating_sub(size_bytes);
+            if !is_whole {
+                results.excesses.push(excess());
+            }
             results
                 .assertions
                 .extend(oracles::assertions("a command", &String::from_utf8_lossy(&content)));
