@@ -6,7 +6,9 @@ use std::process::Command;
 
 use labrys_prerequisites::requires;
 
-use crate::common::{INVALID, UNKNOWN, finish, run};
+use crate::common::{
+    INVALID, Process, UNKNOWN, USAGE, binary, eventually, finish, labrys, names_in, run,
+};
 use crate::services::project;
 
 /// In both suites, the words in the file `broken` say what goes wrong.
@@ -157,4 +159,82 @@ fn a_command_runs_as_given_and_its_verdict_names_its_programs() {
             .expect_code(0)
             .expect_words(&[programs, "cache is yours to turn off"]);
     }
+}
+
+#[test]
+fn results_past_their_limit_are_unknown_and_keep_a_failure() {
+    let huge = |file: &str, start: &str| format!("echo '{start}' > {file}; truncate -s 8G {file}");
+    let failed_assertion = concat!(
+        r#"{"antithesis_assert": {"assert_type": "always", "message": "is 404", "#,
+        r#""hit": true, "must_hit": true, "condition": false}}"#
+    );
+    for (script, code, words) in [
+        (huge("$1/a.xml", "<testsuite>"), UNKNOWN, "more than 64 MiB of reports"),
+        (huge("$1/a.xml", "<testsuite>") + "; exit 1", INVALID, "exited with code 1"),
+        (huge("$1/sdk.jsonl", failed_assertion), INVALID, "is 404"),
+        (huge("$1/history.jsonl", ""), UNKNOWN, "larger than 512 MiB"),
+    ] {
+        let project = project(&[("test.sh", &script)]);
+        finish(&mut with_little_memory(project.path(), "test --seed 1 -- sh test.sh {results}"))
+            .expect_code(code)
+            .expect_words(&[words]);
+    }
+}
+
+#[test]
+fn the_files_of_a_gate_have_limits() {
+    let gate = format!("{GATE}['true']");
+    let nested = format!("a = {}", "[".repeat(100_000));
+    for (file, text, line, words) in [
+        ("gate.toml", None, "gate gate.toml", "limit of 16 MiB"),
+        ("waivers.toml", None, "gate gate.toml", "limit of 16 MiB"),
+        ("waivers.toml", Some(&nested), "gate gate.toml", "waivers.toml"),
+        ("gate.json", None, "gate merge .", "limit of 512 MiB"),
+    ] {
+        let project = project(&[("gate.toml", &gate)]);
+        let path = project.path().join(file);
+        match text {
+            Some(text) => fs::write(path, text).unwrap(),
+            None => fs::File::create(path).unwrap().set_len(8 << 30).unwrap(),
+        }
+        finish(&mut with_little_memory(project.path(), line))
+            .expect_code(USAGE)
+            .expect_words(&[file, words]);
+    }
+}
+
+/// Returns `labrys LINE`, with 2 GB of memory and a minute of CPU time for each process.
+fn with_little_memory(directory: &Path, line: &str) -> Command {
+    let mut command = Command::new("prlimit");
+    command.args(["--data=2000000000", "--cpu=60"]).arg(binary("labrys")).args(line.split(' '));
+    command.current_dir(directory).env_remove("GITHUB_ACTIONS");
+    command
+}
+
+#[test]
+fn a_run_that_a_resume_has_repeated_does_not_count_in_the_index() {
+    let project = project(&[("test.sh", "[ -e again ] || { touch began; sleep 999; }")]);
+    let project = project.path();
+    let line = "test --name a --seed 1 --test-count 2 --time-limit 1h";
+    let mut killed = Process(labrys(project, &format!("{line} -- sh test.sh")).spawn().unwrap());
+    eventually(60, "the first run", || fs::metadata(project.join("began")));
+    killed.0.kill().unwrap();
+    killed.0.wait().unwrap();
+    run(project, "report labrys-runs").expect_code(UNKNOWN);
+
+    let is_progress = |name: &String| name.ends_with(".jsonl");
+    let progress = names_in(project.join("labrys-runs")).into_iter().find(is_progress).unwrap();
+    let progress = fs::File::options().write(true).open(project.join("labrys-runs").join(progress));
+    let progress = progress.unwrap();
+    let length = progress.metadata().unwrap().len();
+    let resume = format!("{line} --resume -- sh test.sh");
+    progress.set_len(8 << 30).unwrap();
+    finish(&mut with_little_memory(project, &resume))
+        .expect_code(USAGE)
+        .expect_words(&["limit of 512 MiB"]);
+    progress.set_len(length).unwrap();
+
+    fs::write(project.join("again"), "").unwrap();
+    run(project, &resume).expect_code(0);
+    run(project, "report labrys-runs").expect_code(0);
 }

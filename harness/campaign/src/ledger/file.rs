@@ -6,13 +6,13 @@
 //! is not trusted.
 
 use std::fs::{self, File, TryLockError};
-use std::io::Read as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use labrys_config::error::usage;
+use labrys_config::files::read_at_most;
 use labrys_faults::lines::{render, whole_bytes};
 use labrys_run::recorded::result::RunResult;
 use labrys_run::runner::configure;
@@ -20,8 +20,8 @@ use labrys_seed::Seed;
 use labrys_stored::{FIRST_VERSION, Format};
 use serde::{Deserialize, Serialize};
 
-use super::Subject;
 use super::salvage::Attempt;
+use super::{MAX_RESULTS_BYTES, Subject, read_results};
 
 #[derive(Clone, Debug, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "kebab-case")]
@@ -85,7 +85,7 @@ impl LedgerFile {
             "{} is not a regular file. Remove it",
             named()
         );
-        let mut file = File::options()
+        let file = File::options()
             .read(true)
             .write(true)
             .create(true)
@@ -100,7 +100,8 @@ impl LedgerFile {
             Err(TryLockError::WouldBlock) => None,
             // Some file systems have no locks.
             Ok(()) | Err(TryLockError::Error(_)) => {
-                file.read_to_end(&mut content).with_context(named)?;
+                content = read_at_most(&file, MAX_RESULTS_BYTES)
+                    .map_err(|error| refusal(&path, &error))?;
                 Some(file)
             }
         };
@@ -196,8 +197,7 @@ fn refuse_other_series(out: &Path, prefix: &str) -> Result<()> {
 }
 
 fn is_finished(file: &Path) -> Result<bool> {
-    let text = labrys_run::recorded::runs::read_text(file).unwrap_or_default();
-    match parse(text.as_bytes()) {
+    match parse(&read_results(file).unwrap_or_default()) {
         Ok((entries, _)) => Ok(matches!(entries.last(), Some(Entry::Finished))),
         Err(newer @ labrys_stored::Error::Newer { .. }) => Err(refusal(file, &newer)),
         Err(labrys_stored::Error::Malformed(_)) => Ok(false),

@@ -18,13 +18,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use labrys_checker::verdict::Validity;
-use labrys_config::files::from_here;
+use labrys_config::files::{from_here, read_at_most, write_file};
 use labrys_config::inventory::{Obstacle, Unavailable};
 use labrys_config::output::{self, Content};
 use labrys_config::{TestOptions, interrupt};
 use labrys_run::recorded::result::RunResult;
+use labrys_run::recorded::runs::REPLACED;
 use labrys_run::runner::{Message, RunRequest};
 use labrys_sort::SharedSort as _;
 use labrys_testbed::process::{free_mib, lock, wait_for};
@@ -46,6 +47,16 @@ const MAX_LOSSES_PER_SEED: usize = 5;
 
 /// Free local disk space that is required to start a remote run. A history takes a few megabytes.
 const MIN_FREE_MIB: u64 = 16;
+
+/// Maximum size of a file with the results of a series or a gate: about a million runs.
+const MAX_RESULTS_BYTES: u64 = 512 << 20;
+
+/// Reads a file with the results of a series or a gate. It may come from another machine.
+pub(crate) fn read_results(file: &Path) -> Result<Vec<u8>> {
+    // Opening a named pipe would block.
+    ensure!(file.metadata()?.is_file(), "it is not a regular file");
+    Ok(read_at_most(&std::fs::File::open(file)?, MAX_RESULTS_BYTES)?)
+}
 
 /// Identifies the series or gate that a [`Ledger`] records.
 pub struct Subject<'a> {
@@ -100,6 +111,8 @@ struct State {
     retention: Retention,
     /// The runs that were cut short without a violation.
     cut_short: Vec<Attempt>,
+    /// The runs that were in progress when an earlier command was interrupted.
+    unended: Vec<Attempt>,
 }
 
 impl Ledger {
@@ -120,6 +133,7 @@ impl Ledger {
             unsettled: Vec::new(),
             retention: Retention::default(),
             cut_short: Vec::new(),
+            unended: Vec::new(),
         };
         let mut ledger = Ledger {
             out,
@@ -177,6 +191,7 @@ impl Ledger {
                 }
             }
         }
+        state.unended.clone_from(&unended);
         drop(state);
         for attempt in unended.into_iter().filter(Attempt::has_result) {
             match attempt.check(&self.campaigns[&attempt.campaign]) {
@@ -504,6 +519,11 @@ impl Ledger {
             }
         }
         let state = lock(&self.state);
+        for attempt in state.unended.iter().chain(&state.cut_short) {
+            if state.has_replaced(attempt) && attempt.directory.is_dir() {
+                self.warn(write_file(&attempt.directory.join(REPLACED), ""));
+            }
+        }
         let mut lines = state.retention.summary();
         if !state.cut_short.is_empty() {
             lines += &format!(
@@ -535,6 +555,17 @@ impl State {
     fn count(&mut self, campaign: &str, result: RunResult) {
         self.prevented.remove(&(campaign.to_owned(), result.seed));
         self.results.entry(campaign.to_owned()).or_default().push(result);
+    }
+
+    /// Returns whether other runs, and only they, have given a verdict for the seed of `attempt`.
+    fn has_replaced(&self, attempt: &Attempt) -> bool {
+        let results = self.results.get(&attempt.campaign).into_iter().flatten();
+        let mut of_seed = results.filter(|result| result.seed == attempt.seed).peekable();
+        of_seed.peek().is_some()
+            && of_seed.all(|result| {
+                result.validity.is_some()
+                    && result.run_directory.as_ref() != Some(&attempt.directory)
+            })
     }
 
     fn is_unfinished(&self) -> bool {

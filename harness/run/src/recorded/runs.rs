@@ -31,6 +31,8 @@ use crate::recorded::violations;
 
 /// The summary of a run, relative to its directory.
 pub const SUMMARY: &str = "report/summary.json";
+/// The file in a run's directory that says that it was cut short, and that its series has repeated it.
+pub const REPLACED: &str = "internal/replaced";
 /// The file that lists the runs without a directory.
 pub const LIST: &str = "runs.json";
 /// Why a series is unknown, although no run that counts is.
@@ -323,7 +325,11 @@ pub fn find(root: &Path) -> Vec<RunSummary> {
             Some(run) => {
                 let path =
                     entry.path().strip_prefix(root).unwrap_or(entry.path()).display().to_string();
-                runs.push(RunSummary { path, ..run });
+                // A replaced run does not count in its series either.
+                if run.validity == Some(Validity::Invalid) || !entry.path().join(REPLACED).exists()
+                {
+                    runs.push(RunSummary { path, ..run });
+                }
                 entries.skip_current_dir();
             }
             None => runs
