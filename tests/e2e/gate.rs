@@ -140,7 +140,13 @@ fn a_broken_environment_stops_the_campaign_with_255() {
 
 /// Starts a NATS server with its data in `directory`.
 fn start_nats(directory: &Path, port: u16) -> Process {
+    start_configured_nats(directory, port, "")
+}
+
+fn start_configured_nats(directory: &Path, port: u16, configuration: &str) -> Process {
     let mut command = Command::new("nats-server");
+    fs::write(directory.join("nats.conf"), format!("server_name: queue\n{configuration}")).unwrap();
+    command.args(["--config", "nats.conf"]);
     // Debian installs it in /usr/sbin, which an ordinary user's `PATH` lacks.
     command.env("PATH", format!("{}:/usr/sbin", std::env::var("PATH").unwrap()));
     command.args([
@@ -264,6 +270,37 @@ fn a_worker_sweeps_its_shard_past_a_known_violation() {
         swept(&run(service, &format!("gate submit {options} {queue} --out queued")).expect_code(0));
     assert!(queued[0] > 0, "{queued:?}");
     assert_eq!(queued, swept(&run(service, &format!("gate {options} --out local")).expect_code(0)));
+}
+
+#[requires("nats-server")]
+#[test]
+fn a_result_above_the_size_of_a_message_keeps_its_violations() {
+    let case =
+        |number| format!("<testcase name='{number}{}'><failure/></testcase>", "x".repeat(100_000));
+    let report = format!("<testsuite>{}</testsuite>", (0..3).map(case).collect::<String>());
+    let campaign = "testbed = 'sim'\ncommand = ['cp', 'report.xml', '{results}']";
+    // The smaller size is too small for the object store too.
+    for (configuration, login, violations) in [
+        ("max_payload: 200KB\nauthorization { user: ci, password: '1/a+b=' }", "ci:1/a+b%3D", 3),
+        ("max_payload: 8KB\nauthorization { token: s3cr3t }", "s3cr3t", 1),
+    ] {
+        let project = crate::services::project(&[("report.xml", &report), ("a.toml", campaign)]);
+        let directory = project.path();
+        let elsewhere = tempfile::tempdir().unwrap();
+        let port = free_port();
+        let _server = start_configured_nats(elsewhere.path(), port, configuration);
+        run(directory, &format!("gate worker --queue nats://wrong@127.0.0.1:{port}"))
+            .expect_code(ENVIRONMENT)
+            .expect_words(&["refuses the login"]);
+        let queue = format!("--queue nats://{login}@127.0.0.1:{port}");
+        let log = elsewhere.path().join("worker.log");
+        let _worker = start(directory, &format!("gate worker {queue}"), &log);
+        let line = format!("gate submit a.toml --seed 1 --test-count 1 --out queued {queue}");
+        let found = summary(directory, INVALID, &line)["violations"].as_object().unwrap().len();
+        let result = results_in(&directory.join("queued"))["campaigns"]["a"][0].clone();
+        assert_eq!(result["undecided"].to_string().contains("whole-result"), violations == 1);
+        assert!(found >= violations, "{found}");
+    }
 }
 
 async fn connect(port: u16) -> async_nats::jetstream::Context {

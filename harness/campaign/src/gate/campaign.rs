@@ -154,7 +154,15 @@ impl Campaign {
     }
 
     /// Takes all remaining runs, as messages for workers. The number of seeds must be limited.
-    pub fn take_runs(&mut self, known: &Waivers, shard: Shard) -> Vec<QueuedRun> {
+    pub fn take_runs(
+        &mut self,
+        known: &Waivers,
+        shard: Shard,
+        budget: Option<Duration>,
+    ) -> Vec<QueuedRun> {
+        let prefix = format!("{}/", self.name);
+        let mut known = known.clone();
+        known.retain(|signature, _| signature.starts_with(&prefix));
         let seeds = self.seeds.take_next(u64::MAX);
         let run = |seed| QueuedRun {
             campaign: self.name.clone(),
@@ -166,6 +174,7 @@ impl Campaign {
             known: known.clone(),
             sweep_shard: (self.sweep_seed == Some(seed))
                 .then(|| format!("{}/{}", shard.number, shard.count)),
+            sweep_budget: budget,
             is_for_real_nodes: self.is_for_real_nodes(seed),
         };
         seeds.map(run).collect()

@@ -1,7 +1,11 @@
 //! A gate runs several campaigns and fails only on new violations. Known ones have *waivers*, which
 //! are listed in `waivers.toml`.
 
+#[cfg(feature = "queue")]
+mod address;
 mod campaign;
+#[cfg(feature = "queue")]
+mod excerpt;
 mod file;
 #[cfg_attr(not(feature = "queue"), path = "without_queue.rs")]
 mod queue;
@@ -69,6 +73,9 @@ pub(crate) struct QueuedRun {
     known: Waivers,
     /// For a sweep, the shard of its points to try, in the syntax of `--shard`.
     sweep_shard: Option<String>,
+    /// For a sweep, what was left of the budget when it was queued. It is not a time of day, since
+    /// the machines' clocks may differ.
+    sweep_budget: Option<Duration>,
     #[serde(default)]
     is_for_real_nodes: bool,
 }
@@ -192,7 +199,8 @@ impl Gate {
         loop {
             let known = self.known();
             let shard = self.tester.sweep.shard;
-            let runs = self.campaigns.iter_mut().flat_map(|it| it.take_runs(&known, shard));
+            let budget = self.ledger.budget_left();
+            let runs = self.campaigns.iter_mut().flat_map(|it| it.take_runs(&known, shard, budget));
             let runs: Vec<QueuedRun> = runs.collect();
             self.submit(runs.clone(), server, observer)?;
             let results = self.results().campaigns;
@@ -431,6 +439,7 @@ fn execute_queued(run: &QueuedRun, out: &Path, tester: &Tester) -> anyhow::Resul
     if let Some(shard) = &run.sweep_shard {
         tester.sweep.shard = shard.parse().map_err(anyhow::Error::msg)?;
     }
+    tester.sweep.deadline = run.sweep_budget.and_then(|budget| Instant::now().checked_add(budget));
     run_and_prune(&options, Seeds::repeated(run.seed, 1), None, &tester)
         .pop()
         .context("the run has no result")

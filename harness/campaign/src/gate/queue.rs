@@ -3,26 +3,31 @@
 //! The server delivers each run to one worker, which sends a heartbeat every few seconds. If the
 //! heartbeats stop, the server gives the run to another worker. So a run may execute twice, but
 //! none is lost. A malformed message is reported and moved to `labrys.GATE.rejected`.
+//!
+//! The server limits the size of a message, by default to 1 MiB. A larger result goes through its
+//! object store, and the message has only an [excerpt].
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::{anyhow, bail};
-use async_nats::ConnectOptions;
-pub use async_nats::ServerAddr;
+use anyhow::{anyhow, bail, ensure};
 use async_nats::jetstream::consumer::{PullConsumer, pull};
 use async_nats::jetstream::context::ConsumerInfoErrorKind;
 use async_nats::jetstream::message::PublishMessage;
 use async_nats::jetstream::stream::{self, RetentionPolicy, Stream};
 use async_nats::jetstream::{self, AckKind, Message};
+use async_nats::{Client, ConnectErrorKind};
 use labrys_run::recorded::result::RunResult;
 use labrys_sanitize::{fs, text};
 use serde::{Deserialize, Serialize};
 use tokio::time::{interval, sleep, timeout};
 use tokio_stream::StreamExt;
 
+pub use super::address::ServerAddr;
+use super::excerpt::excerpt;
+use super::waivers::Waivers;
 use super::{QueuedResults, QueuedRun, transfer};
 
 /// Name of the stream. Its subjects are `labrys.GATE.run`, `labrys.GATE.result` and
@@ -45,6 +50,8 @@ const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Backoff after a server error.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The room for a message's headers, which count towards its size.
+const HEADER_BYTES: usize = 512;
 
 #[derive(Serialize, Deserialize)]
 struct QueuedResult {
@@ -52,9 +59,12 @@ struct QueuedResult {
     run: RunResult,
     /// The number under which the run's directory is [stored](transfer::send), if it is.
     archive: Option<u64>,
+    /// The number under which the whole result is [stored](transfer::put), if `run` is an excerpt.
+    whole: Option<u64>,
 }
 
 struct Queue {
+    client: Client,
     server: jetstream::Context,
     stream: Stream,
     log: fn(&str),
@@ -120,22 +130,11 @@ pub async fn serve(
         };
         let gate = gate_of(&message);
         if queue.is_awaited(gate).await {
-            let (result, archive) = with_heartbeats(&message, async {
+            with_heartbeats(&message, async {
                 let result = execute_in_background(&message, run.clone(), execute.clone()).await;
-                let archive = queue.send_directory(gate, &result).await;
-                (result, archive)
+                queue.send_result(gate, &run, result).await
             })
-            .await;
-            let mut result = with_host(result);
-            // Shorten the error, which can quote the whole message. The server refuses a result
-            // above its size limit, and the worker would retry forever.
-            result.error = result.error.map(|error| text::line(error.replace('\n', " ")));
-            let line = format!("{} seed {}: {result}", run.campaign, run.seed);
-            let result =
-                as_message(&QueuedResult { campaign: run.campaign, run: result, archive })?;
-            let subject = format!("{STREAM}.{gate}.result");
-            retry(log, || queue.store(&subject, result.clone())).await;
-            log(&line);
+            .await?;
         }
         // Acknowledge only now, so that the run is redelivered if this worker dies. A restarted
         // server may have forgotten the delivery. It then does not confirm the acknowledgement, and
@@ -231,26 +230,25 @@ async fn retry<T, E: Display, F: Future<Output = Result<T, E>>>(
     }
 }
 
-fn as_message(content: &impl Serialize) -> anyhow::Result<PublishMessage> {
-    Ok(PublishMessage::build().payload(serde_json::to_vec(content)?.into()))
-}
-
 impl Queue {
     /// Connects to the server, and creates the stream if it is missing.
     async fn open(address: &ServerAddr, log: fn(&str)) -> anyhow::Result<Queue> {
+        let place = format!("{}:{}", address.server.host(), address.server.port());
         let failed = |error: &dyn Display| {
             anyhow!(
-                "--queue: no NATS JetStream at {}:{} ({error}). Start it with `nats-server -js`",
-                address.host(),
-                address.port()
+                "--queue: no NATS JetStream at {place} ({error}). Start it with `nats-server -js`"
             )
         };
-        let mut options = ConnectOptions::new();
-        if let (Some(user), Some(password)) = (address.username(), address.password()) {
-            options = options.user_and_password(user.to_owned(), password.to_owned());
-        }
-        let client = options.connect(address).await.map_err(|error| failed(&error))?;
-        let server = jetstream::new(client);
+        let client = address.options().connect(&address.server).await.map_err(|error| {
+            if error.kind() != ConnectErrorKind::AuthorizationViolation {
+                return failed(&error);
+            }
+            anyhow!(
+                "--queue: the NATS server at {place} refuses the login. Write \
+                 nats://USER:PASSWORD@HOST or nats://TOKEN@HOST, with `%25` for a `%`"
+            )
+        })?;
+        let server = jetstream::new(client.clone());
         let config = stream::Config {
             name: STREAM.to_owned(),
             subjects: vec![format!("{STREAM}.*.*")],
@@ -259,7 +257,79 @@ impl Queue {
             ..stream::Config::default()
         };
         let stream = server.get_or_create_stream(config).await.map_err(|error| failed(&error))?;
-        Ok(Queue { server, stream, log })
+        Ok(Queue { client, server, stream, log })
+    }
+
+    fn fits(&self, payload: &[u8]) -> bool {
+        payload.len() + HEADER_BYTES <= self.client.max_payload()
+    }
+
+    /// Returns the error for a message that the server would refuse however often it was sent.
+    fn too_large(&self, what: &str, payload: &[u8]) -> String {
+        format!(
+            "{what} takes {} bytes, but the NATS server allows {}. Raise its `max_payload`",
+            payload.len() + HEADER_BYTES,
+            self.client.max_payload()
+        )
+    }
+
+    /// Sends the `result` of `run` to its submitter, with its directory.
+    async fn send_result(
+        &self,
+        gate: &str,
+        run: &QueuedRun,
+        result: RunResult,
+    ) -> anyhow::Result<()> {
+        let archive = self.send_directory(gate, &result).await;
+        let mut result = with_host(result);
+        // An error can quote a whole message.
+        result.error = result.error.map(|error| text::line(error.replace('\n', " ")));
+        let line = text::line(format!("{} seed {}: {result}", run.campaign, run.seed));
+        let mut queued =
+            QueuedResult { campaign: run.campaign.clone(), run: result, archive, whole: None };
+        let mut payload = serde_json::to_vec(&queued)?;
+        if !self.fits(&payload) {
+            // The server may be restarting.
+            retry(self.log, || self.server.get_stream(STREAM)).await;
+            let stored = transfer::put(&self.server, gate, &serde_json::to_vec(&queued.run)?).await;
+            queued.whole = stored.inspect_err(|error| self.warn_of_excerpt(run.seed, error)).ok();
+            queued.run = excerpt(&queued.run, run);
+            payload = serde_json::to_vec(&queued)?;
+            ensure!(self.fits(&payload), self.too_large("the shortest form of a result", &payload));
+        }
+        let subject = format!("{STREAM}.{gate}.result");
+        let message = PublishMessage::build().payload(payload.into());
+        retry(self.log, || async {
+            match self.store(&subject, message.clone()).await {
+                // Nobody would read it, so the worker is free for other gates.
+                Err(_) if !self.is_awaited(gate).await => Ok(()),
+                stored => stored,
+            }
+        })
+        .await;
+        (self.log)(&line);
+        Ok(())
+    }
+
+    /// Returns the whole result for which `excerpt` stands, or else `excerpt`.
+    async fn fetch_whole(&self, gate: &str, number: u64, excerpt: RunResult) -> RunResult {
+        let fetch = async {
+            let stored = transfer::fetch(&self.server, gate, number).await?;
+            let whole: RunResult = serde_json::from_slice(&stored)?;
+            ensure!(whole.seed == excerpt.seed, "the stored one is of another seed");
+            Ok(whole)
+        };
+        fetch
+            .await
+            .inspect_err(|error| self.warn_of_excerpt(excerpt.seed, error))
+            .unwrap_or(excerpt)
+    }
+
+    fn warn_of_excerpt(&self, seed: u64, error: &anyhow::Error) {
+        let why = text::line(format!("{error:#}"));
+        (self.log)(&format!(
+            "labrys: warning: only the beginning of the result of seed {seed} is sent: {why}"
+        ));
     }
 
     async fn store(&self, subject: &str, message: PublishMessage) -> anyhow::Result<()> {
@@ -269,10 +339,25 @@ impl Queue {
 
     async fn store_runs(&self, gate: &str, runs: &[QueuedRun]) -> anyhow::Result<()> {
         let subject = format!("{STREAM}.{gate}.run");
+        let mut warned = BTreeSet::new();
         for run in runs {
+            let mut payload = serde_json::to_vec(run)?;
+            if !self.fits(&payload) {
+                let problem = self.too_large(&format!("a run of `{}`", run.campaign), &payload);
+                // The submitter applies the waivers. A worker needs them only to go on after a
+                // known violation.
+                payload = serde_json::to_vec(&QueuedRun { known: Waivers::new(), ..run.clone() })?;
+                ensure!(self.fits(&payload), problem);
+                if warned.insert(&run.campaign) {
+                    (self.log)(&format!(
+                        "labrys: warning: with its waivers, {problem}. Until then, a run that \
+                         stops at a waived violation is unknown"
+                    ));
+                }
+            }
             // The server deduplicates by message ID.
-            let message =
-                as_message(run)?.message_id(format!("{gate}/{}/{}", run.campaign, run.seed));
+            let id = format!("{gate}/{}/{}", run.campaign, run.seed);
+            let message = PublishMessage::build().payload(payload.into()).message_id(id);
             retry(self.log, || self.store(&subject, message.clone())).await;
         }
         Ok(())
@@ -323,7 +408,7 @@ impl Queue {
                     );
                 }
             };
-            let QueuedResult { campaign, run, archive } =
+            let QueuedResult { campaign, mut run, archive, whole } =
                 match parse_result(&message.payload, &expected) {
                     Ok(result) => result,
                     Err(problem) => {
@@ -339,6 +424,12 @@ impl Queue {
                 merged.merge(run);
                 merged
             };
+            if let Some(number) = whole {
+                // The excerpt counts if the budget ends during the transfer.
+                results.insert(key.clone(), with_known(run.clone()));
+                run = self.fetch_whole(gate, number, run).await;
+                results.insert(key.clone(), with_known(run.clone()));
+            }
             let merged = with_known(run.clone());
             if known.as_ref() == Some(&merged) {
                 continue;

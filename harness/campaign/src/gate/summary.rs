@@ -1,6 +1,6 @@
 //! Summarizes the results of a gate for the terminal and for CI, and decides its exit code.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -19,11 +19,15 @@ use labrys_sort::{InsertAll as _, SharedSort as _};
 use serde::Serialize;
 
 use super::results::{Reproduction, Results, Status};
-use super::waivers::{Waiver, can_be_known, covering, signature};
+use super::waivers::{Waiver, can_be_known, covering, formerly_named, signature};
 
 /// What the waiver for a test rests on. A report cannot show whether that holds.
 const TEST_CONTRACT: &str = "a waiver for a test assumes that the command runs all tests, and \
     reports every failing step in its JUnit XML";
+
+/// How many new violations are printed with their counterexample. Each reads its whole run, so a
+/// suite with thousands of failed tests would take minutes.
+const MAX_COUNTEREXAMPLES: usize = 20;
 
 /// The exit code if results are missing because the harness or the environment failed.
 pub(super) const INCOMPLETE: u8 = 255;
@@ -99,6 +103,9 @@ pub struct ViolationKind<'a> {
     /// The violation in the first run.
     pub reason: &'a str,
     pub waiver: Option<&'a Waiver>,
+    /// The waiver that names this failed test as earlier versions did, and so waives nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub former_waiver: Option<&'a str>,
     pub reproduction: Option<&'a Reproduction>,
     /// The directory of the first run, if it was kept.
     #[serde(skip)]
@@ -143,7 +150,7 @@ impl<'a> Summary<'a> {
         let mut violations: BTreeMap<String, ViolationKind<'a>> = BTreeMap::new();
         let mut first_error = None;
         let mut undecided = BTreeMap::new();
-        let mut excused = Vec::new();
+        let mut excused = BTreeSet::new();
         for (name, runs) in &results.campaigns {
             let judged = judged.entry(name).or_default();
             for run in runs {
@@ -154,7 +161,7 @@ impl<'a> Summary<'a> {
                     let (key, waiver) = covering(&results.waivers, name, &violation.id).unzip();
                     excused.extend(key.cloned());
                     is_known &= status == Status::Known;
-                    let new = ViolationKind {
+                    let mut new = ViolationKind {
                         campaign: name,
                         violates: &violation.id,
                         status,
@@ -162,9 +169,13 @@ impl<'a> Summary<'a> {
                         first_seed: run.seed,
                         reason: &violation.message,
                         waiver,
+                        former_waiver: None,
                         reproduction: results.reproductions.get(&signature),
                         run_directory: run.directory_of(&violation.id),
                     };
+                    if status == Status::New && new.is_failed_test() {
+                        new.former_waiver = formerly_named(&results.waivers, &signature);
+                    }
                     violations.entry(signature).or_insert(new).runs += 1;
                 }
                 let mut validity = run.validity;
@@ -173,7 +184,7 @@ impl<'a> Summary<'a> {
                     for check in &run.undecided {
                         let signature = signature(name, &check.id);
                         if results.status(name, &check.id) == Status::Known {
-                            excused.push(signature);
+                            excused.insert(signature);
                         } else {
                             let advice = if can_be_known(&check.id) {
                                 ". If a known violation causes this, add a waiver for this check \
@@ -194,13 +205,15 @@ impl<'a> Summary<'a> {
                 }
             }
         }
+        excused
+            .extend(violations.values().filter_map(|kind| kind.former_waiver).map(str::to_owned));
         let campaigns = judged.iter().map(|(name, runs)| (*name, Counts::of(runs))).insert_all();
         let sweeps = sweeps(results);
         let is_complete = sweeps.values().all(|sweep| sweep.left == 0)
             && results.missing_shards().is_empty()
             && first_error.is_none();
         let not_seen = results.waivers.keys().filter(|known| {
-            is_complete && !violations.contains_key(*known) && !excused.contains(known)
+            is_complete && !violations.contains_key(*known) && !excused.contains(*known)
         });
         let not_seen = not_seen.map(String::as_str).collect();
         let all_runs = results.campaigns.values().flatten();
@@ -264,8 +277,10 @@ impl<'a> Summary<'a> {
             );
         }
         text.push_str(&self.coverage_text());
+        let mut new = 0;
         for (signature, kind) in &self.violations {
-            text.push_str(&kind.text(signature));
+            new += usize::from(kind.status != Status::Known);
+            text.push_str(&kind.text(signature, new <= MAX_COUNTEREXAMPLES));
         }
         if self.violations.values().any(ViolationKind::is_failed_test) {
             let _ = writeln!(text, "{TEST_CONTRACT}");
@@ -335,10 +350,11 @@ impl<'a> Summary<'a> {
         match validity {
             Some(Validity::Valid) => Case::of_run(run.seed, validity, &text, "").excused(),
             Some(Validity::Invalid) => {
-                let (_, first) = kinds[0];
+                let (signature, first) = kinds[0];
                 if first.first_seed == run.seed {
+                    let renaming = first.renaming(signature);
                     // The evidence comes last, because long text is truncated.
-                    text += &format!("\n{}{}", first.next_steps(), first.evidence());
+                    text += &format!("\n{renaming}{}{}", first.next_steps(), first.evidence());
                 }
                 let own = run.violates.iter().find(|violation| violation.id == *first.violates);
                 Case::of_run(run.seed, validity, own.map_or("", |own| &own.message), &text)
@@ -445,19 +461,32 @@ impl ViolationKind<'_> {
         matches!(self.violates.anomaly, Some(Anomaly::FailedTest | Anomaly::TestFailsWithoutFaults))
     }
 
-    fn text(&self, signature: &str) -> String {
+    fn text(&self, signature: &str, with_evidence: bool) -> String {
         let title = self.title(signature);
         if self.status == Status::Known {
             return format!("{title}\n");
         }
-        let evidence: String = self.evidence().lines().map(|line| format!("  {line}\n")).collect();
+        let evidence = if with_evidence { self.evidence() } else { String::new() };
+        let evidence: String = evidence.lines().map(|line| format!("  {line}\n")).collect();
         let advice = if self.violates.is_bare_exit_code() {
             "  An exit code cannot be waived. A failed test can, if the runner writes JUnit XML to \
              {results}/junit.xml, and neither crashes nor stops early\n"
         } else {
             ""
         };
-        format!("{title}\n  {}\n{evidence}{advice}{}", self.reason, self.next_steps())
+        let renaming = self.renaming(signature);
+        format!("{title}\n  {}\n{evidence}{advice}{renaming}{}", self.reason, self.next_steps())
+    }
+
+    /// Returns the upgrade step for its former waiver, if it has one.
+    fn renaming(&self, signature: &str) -> String {
+        let Some(former) = self.former_waiver else { return String::new() };
+        let [former, new] = [former, signature]
+            .map(|name| labrys_sanitize::text::clean(&toml::Value::from(name).to_string()));
+        format!(
+            "  The waivers of tests have new names (see CHANGELOG.md). If this is the same bug, \
+             rename its waiver\n    from  [{former}]\n    to    [{new}]\n"
+        )
     }
 
     fn title(&self, signature: &str) -> String {

@@ -359,3 +359,61 @@ fn results_can_move_to_another_directory_and_are_read_back() {
     let error = Results::read(&there).expect_err("another version").to_string();
     assert!(error.contains("version 99 cannot be read"), "{error}");
 }
+
+fn with_failed_tests(names: &[&str]) -> RunResult {
+    let violation = |name: &&str| Violation {
+        id: ViolationId {
+            anomaly: Some(Anomaly::FailedTest),
+            name: Some((*name).to_owned()),
+            ..ViolationId::of_checker("commands-pass")
+        },
+        message: "it failed".to_owned(),
+    };
+    RunResult { violates: names.iter().map(violation).collect(), ..invalid(1, &[]) }
+}
+
+#[test]
+fn a_waiver_with_the_former_name_of_a_test_gets_its_new_name() {
+    let full = |name: &str| format!("a/commands-pass/failed-test/{name}");
+    for (former, new, is_renamed) in [
+        ("pay[a/b]/KeyError@shop.py:12", "pay[a/b]/keyerror", true),
+        ("pay/KeyError@shop.py:12/after-recovery", "pay/keyerror/after-recovery", true),
+        ("pay/KeyError@shop.py:12", "pay/keyerror/after-recovery", false),
+        ("pay/cash/KeyError@shop.py:12", "pay/keyerror", false),
+        ("ship/KeyError@shop.py:12", "pay/keyerror", false),
+        ("pay/typeerror", "pay/keyerror", false),
+    ] {
+        let results = whole(vec![with_failed_tests(&[new])], &[(&full(former), 10)]);
+        let summary = Summary::of(&results, Vec::new());
+        let text = summary.text();
+        let step = format!("from  [{:?}]\n    to    [{:?}]", full(former), full(new));
+        assert_eq!((summary.exit_code, text.contains(&step)), (1, is_renamed), "{text}");
+        assert_eq!(text.contains("not seen again"), !is_renamed, "{text}");
+    }
+}
+
+#[cfg(feature = "queue")]
+#[test]
+fn the_excerpt_of_a_result_is_small_keeps_a_new_violation_and_never_passes() {
+    let long = "x".repeat(2 << 20);
+    let waived = format!("a/commands-pass/failed-test/{long}");
+    let waivers = [(&*waived, 10), ("a/whole-result", 10)];
+    let run = QueuedRun {
+        campaign: "a".to_owned(),
+        seed: 1,
+        request: serde_json::Value::Null,
+        known: whole(Vec::new(), &waivers).waivers,
+        sweep_shard: None,
+        sweep_budget: None,
+        is_for_real_nodes: false,
+    };
+    for (result, code) in [
+        (with_failed_tests(&[&long, &format!("y{long}")]), 1),
+        (with_failed_tests(&[&long]), 2),
+        (RunResult { not_covered: vec![long.clone()], ..valid(1) }, 2),
+    ] {
+        let excerpt = excerpt::excerpt(&result, &run);
+        assert!(serde_json::to_vec(&excerpt).expect("JSON").len() < 4_000);
+        assert_eq!(exit_code(&whole(vec![excerpt], &waivers)), code);
+    }
+}

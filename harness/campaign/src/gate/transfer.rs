@@ -1,5 +1,5 @@
-//! Takes the directory of a run that is not valid from a worker to the submitter, through the
-//! object store of JetStream.
+//! Takes what does not fit into a message from a worker to the submitter, through the object store
+//! of JetStream: the directory of a run that is not valid, or a large result.
 
 use std::io::{Cursor, Read as _};
 use std::path::{Path, PathBuf};
@@ -28,18 +28,22 @@ const TOO_LARGE: &str = "a run may take at most 512 MiB, and 64 MiB when it is c
 
 /// Stores the run in `directory` for `gate`, and returns the number of its archive.
 pub async fn send(server: &jetstream::Context, gate: &str, directory: PathBuf) -> Result<u64> {
-    let packed = tokio::task::spawn_blocking(move || pack(&directory)).await??;
+    put(server, gate, &tokio::task::spawn_blocking(move || pack(&directory)).await??).await
+}
+
+/// Stores `bytes` for `gate`, and returns their number.
+pub async fn put(server: &jetstream::Context, gate: &str, mut bytes: &[u8]) -> Result<u64> {
+    ensure!(bytes.len() <= MAX_PACKED_BYTES, "it is larger than {} MiB", MAX_PACKED_BYTES >> 20);
     // The seed is not unique, because two workers may execute the same run.
     let number = SystemTime::UNIX_EPOCH.elapsed()?.as_nanos() as u64;
     let config =
         object_store::Config { bucket: BUCKET.to_owned(), max_age: MAX_AGE, ..Default::default() };
     let store = server.create_object_store(config).await?;
-    timeout(TIMEOUT, store.put(format!("{gate}-{number}").as_str(), &mut packed.as_slice()))
-        .await??;
+    timeout(TIMEOUT, store.put(format!("{gate}-{number}").as_str(), &mut bytes)).await??;
     Ok(number)
 }
 
-/// Returns an archive that [`send`] has stored, and deletes it from the server.
+/// Returns what [`send`] or [`put`] has stored, and deletes it from the server.
 pub async fn fetch(server: &jetstream::Context, gate: &str, number: u64) -> Result<Vec<u8>> {
     let store = server.get_object_store(BUCKET).await?;
     let name = format!("{gate}-{number}");

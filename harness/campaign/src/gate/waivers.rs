@@ -15,6 +15,9 @@ use labrys_run::recorded::result::{ANOTHER_ATTEMPT, SWEEP};
 use serde::{Deserialize, Serialize};
 use toml::value::{Date, Datetime};
 
+/// The check that is unknown if only an excerpt of a worker's result has arrived.
+pub const WHOLE_RESULT: &str = "whole-result";
+
 /// The waivers, by [`signature`].
 pub type Waivers = BTreeMap<String, Waiver>;
 
@@ -76,11 +79,26 @@ pub fn covering<'a>(
     entry(violation).or_else(|| entry(&ViolationId::of_checker(violation.consistency_checker()?)))
 }
 
+/// Returns the waiver that names the failed test of this `signature` in the former way, which ended
+/// with `KIND@PLACE`. The place is no longer known, so only the user can say that it is the same bug.
+pub fn formerly_named<'a>(waivers: &'a Waivers, signature: &str) -> Option<&'a str> {
+    const LATE: &str = "/after-recovery";
+    let (test, _) = signature.trim_end_matches(LATE).rsplit_once('/')?;
+    let prefix = format!("{test}/");
+    let keys = waivers.range(prefix.clone()..).map(|(key, _)| key.as_str());
+    keys.take_while(|key| key.starts_with(&prefix)).find(|key| {
+        let error = key[prefix.len()..].trim_end_matches(LATE);
+        error.contains('@')
+            && !error.contains('/')
+            && key.ends_with(LATE) == signature.ends_with(LATE)
+    })
+}
+
 /// Returns whether a violation, or an unknown check, is specific enough for a waiver. A bare exit
 /// code, for example, could stand for many different bugs.
 pub fn can_be_known(violation: &ViolationId) -> bool {
     let is_too_general = violation.anomaly.is_none()
-        && [COMMANDS_PASS.name(), COMMANDS_DECIDED.name(), SWEEP, ANOTHER_ATTEMPT]
+        && [COMMANDS_PASS.name(), COMMANDS_DECIDED.name(), SWEEP, ANOTHER_ATTEMPT, WHOLE_RESULT]
             .contains(&&*violation.checker);
     !violation.is_bare_exit_code() && !is_too_general
 }
