@@ -186,8 +186,8 @@ fn the_files_of_a_gate_have_limits() {
     let gate = format!("{GATE}['true']");
     let nested = format!("a = {}", "[".repeat(100_000));
     for (file, text, line, words) in [
-        ("gate.toml", None, "gate gate.toml", "limit of 16 MiB"),
-        ("waivers.toml", None, "gate gate.toml", "limit of 16 MiB"),
+        ("gate.toml", None, "gate gate.toml", "limit of 8 MiB"),
+        ("waivers.toml", None, "gate gate.toml", "limit of 8 MiB"),
         ("waivers.toml", Some(&nested), "gate gate.toml", "waivers.toml"),
         ("gate.json", None, "gate merge .", "limit of 512 MiB"),
     ] {

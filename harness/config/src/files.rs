@@ -15,23 +15,6 @@ pub fn read_input(path: &Path) -> Result<String, ConfigError> {
         .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })
 }
 
-/// Reads a file or a pipe.
-///
-/// # Errors
-/// Fails if it has more than `max_bytes`, a whole number of MiB. The message does not name it.
-pub fn read_at_most(file: &fs::File, max_bytes: u64) -> std::io::Result<Vec<u8>> {
-    use std::io::{Error, ErrorKind, Read as _};
-    let mut bytes = Vec::new();
-    if file.metadata()?.len() <= max_bytes {
-        file.take(max_bytes + 1).read_to_end(&mut bytes)?;
-        if bytes.len() as u64 <= max_bytes {
-            return Ok(bytes);
-        }
-    }
-    let message = format!("it is larger than the limit of {} MiB for such a file", max_bytes >> 20);
-    Err(Error::new(ErrorKind::FileTooLarge, message))
-}
-
 /// Parses the text of a TOML file. `path` is used in error messages.
 pub fn parse_toml<T: DeserializeOwned>(text: &str, path: &Path) -> Result<T, ConfigError> {
     toml::from_str(text)

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use labrys_config::error::usage;
-use labrys_config::files::read_at_most;
 use labrys_faults::lines::{render, whole_bytes};
 use labrys_run::recorded::result::RunResult;
 use labrys_run::runner::configure;
@@ -21,7 +20,7 @@ use labrys_stored::{FIRST_VERSION, Format};
 use serde::{Deserialize, Serialize};
 
 use super::salvage::Attempt;
-use super::{MAX_RESULTS_BYTES, Subject, read_results};
+use super::{Subject, read_results};
 
 #[derive(Clone, Debug, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "kebab-case")]
@@ -100,8 +99,7 @@ impl LedgerFile {
             Err(TryLockError::WouldBlock) => None,
             // Some file systems have no locks.
             Ok(()) | Err(TryLockError::Error(_)) => {
-                content = read_at_most(&file, MAX_RESULTS_BYTES)
-                    .map_err(|error| refusal(&path, &error))?;
+                content = read_results(&path).map_err(|error| refusal(&path, &error))?;
                 Some(file)
             }
         };

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use labrys_checker::verdict::Validity;
-use labrys_config::files::{from_here, read_at_most, write_file};
+use labrys_config::files::{from_here, write_file};
 use labrys_config::inventory::{Obstacle, Unavailable};
 use labrys_config::output::{self, Content};
 use labrys_config::{TestOptions, interrupt};
@@ -55,7 +55,7 @@ const MAX_RESULTS_BYTES: u64 = 512 << 20;
 pub(crate) fn read_results(file: &Path) -> Result<Vec<u8>> {
     // Opening a named pipe would block.
     ensure!(file.metadata()?.is_file(), "it is not a regular file");
-    Ok(read_at_most(&std::fs::File::open(file)?, MAX_RESULTS_BYTES)?)
+    Ok(labrys_faults::input::read_at_most(file, MAX_RESULTS_BYTES)?)
 }
 
 /// Identifies the series or gate that a [`Ledger`] records.
