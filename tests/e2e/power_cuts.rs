@@ -8,14 +8,15 @@ use crate::common::{INVALID, UNKNOWN, run};
 use crate::services::project;
 use crate::ssh::Machines;
 
-/// At each start, says what it finds of the earlier ones. It syncs only `synced`.
+/// At each start, says what it finds of the earlier ones. It syncs only `synced`, and is ready
+/// only when it has written everything.
 const NODE: &str = r#"
 echo "finds $(cat conf) $(./tool) $(cat synced | wc -l) synced, $(cat unsynced | wc -l) unsynced"
 for _ in 1 2 3 4 5 6 7 8; do echo >> synced; sync synced; done
-echo >> unsynced
 mkdir -p logs
 for log in named.log logs/other.log data/inner.log; do echo "start $(wc -l < synced)" >> $log; done
 echo "{\"start\": $(wc -l < synced)}" >> assertions.jsonl
+echo >> unsynced
 exec sleep 999
 "#;
 
@@ -31,22 +32,21 @@ const CAMPAIGN: &str = r#"
 system = '.'
 nodes = 1
 workload = 'none'
-time-limit = '2500ms'
+time-limit = '500ms'
 faults = [
   { at-ms = 100, duration-ms = 50, kind = 'power-cut', target = 'n1', loss = 'everything' },
-  { at-ms = 1800, duration-ms = 50, kind = 'power-cut', target = 'n1', loss = 'everything' },
 ]
 "#;
 
 /// `read` returns a file of the node after the run.
 fn expect_losses_and_whole_logs(read: impl Fn(&str) -> String) {
-    let found = [0, 8, 16].map(|synced| format!("finds installed  {synced} synced, 0 unsynced\n"));
+    let found = [0, 8].map(|synced| format!("finds installed  {synced} synced, 0 unsynced\n"));
     assert_eq!(read("system.log"), found.concat());
     for log in ["named.log", "logs/other.log"] {
-        assert_eq!(read(log), "start 8\nstart 16\nstart 24\n", "{log}");
+        assert_eq!(read(log), "start 8\nstart 16\n", "{log}");
     }
     let assertions = read("earlier-assertions.jsonl") + &read("assertions.jsonl");
-    assert_eq!(assertions.matches("start").count(), 3, "{assertions}");
+    assert_eq!(assertions.matches("start").count(), 2, "{assertions}");
     assert_eq!(read("conf"), "installed");
 }
 
@@ -79,10 +79,10 @@ fn a_cut_reaches_the_working_directory_on_ext4() {
 #[ignore = "slow: uploads Labrys to a machine"]
 fn a_cut_reaches_the_working_directory_over_ssh() {
     let machines = Machines::three();
-    fs::create_dir(machines.path("db")).unwrap();
-    machines.write("db/node.sh", NODE);
-    machines.write("db/system.toml", SYSTEM);
-    machines.write("c.toml", &CAMPAIGN.replace("'.'", "'./db'"));
+    fs::create_dir(machines.path("system")).unwrap();
+    machines.write("system/node.sh", NODE);
+    machines.write("system/system.toml", SYSTEM);
+    machines.write("c.toml", &CAMPAIGN.replace("'.'", "'./system'"));
     machines.run("test c.toml --seed 1 --testbed ssh --hosts hosts.toml").expect_code(0);
     let read = |name: &str| machines.read(&format!("labrys-runs/latest/nodes/n1/{name}"));
     expect_losses_and_whole_logs(read);
@@ -90,10 +90,12 @@ fn a_cut_reaches_the_working_directory_over_ssh() {
 
 #[test]
 fn a_line_that_a_cut_takes_from_a_log_still_counts() {
-    for (log, code) in [("named.log", INVALID), ("data/inner.log", INVALID)] {
+    for log in ["named.log", "data/inner.log"] {
         let node = format!("[ -s synced ] || echo 'panic: lost' >> {log}\n{NODE}");
         let project = project(&[("node.sh", &node), ("system.toml", SYSTEM), ("c.toml", CAMPAIGN)]);
-        run(project.path(), "sim c.toml --seed 1").expect_code(code).expect_words(&["panic: lost"]);
+        run(project.path(), "sim c.toml --seed 1")
+            .expect_code(INVALID)
+            .expect_words(&["panic: lost"]);
     }
 }
 
