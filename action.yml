@@ -108,7 +108,8 @@ runs:
           labrys-runs/*/*Z-*/report/**/*
           labrys-runs/*/*Z-*/logs/*.log
           labrys-runs/*/*Z-*/nodes/clients.log
-          labrys-runs/*/*Z-*/nodes/clients/command*.log
+          labrys-runs/*/*Z-*/nodes/*/commands.log
+          labrys-runs/*/*Z-*/nodes/*/command-*.log
           labrys-runs/*/*Z-*/nodes/*/job.log
           labrys-runs/*/*Z-*/internal/*.json
           labrys-runs/*/*Z-*/internal/schedule.jsonl

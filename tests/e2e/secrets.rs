@@ -279,7 +279,7 @@ fn a_command_that_floods_its_log_takes_little_memory_and_disk() {
         fs::write(project.join("flood.sh"), "head -c 1G /dev/zero >&2; exit 3").unwrap();
         run_within_memory(project, 700, &format!("{command} --seed 1 -- sh flood.sh"))
             .expect_code(INVALID);
-        let log = project.join("labrys-runs/latest/nodes/clients/command-1.log");
+        let log = project.join("labrys-runs/latest/nodes/n1/command-1.log");
         assert!(fs::metadata(log).unwrap().len() < 66 << 20);
     }
 }
