@@ -356,8 +356,8 @@ fn results_can_move_to_another_directory_and_are_read_back() {
     assert_eq!(read.reproductions["a/linearizable"], reproduction(&there));
     assert_eq!((&read.campaigns, &read.waivers), (&results.campaigns, &results.waivers));
     fs::write(there.join(FILE), r#"{"schema": 99}"#).expect("written");
-    let error = Results::read(&there).expect_err("another version").to_string();
-    assert!(error.contains("version 99 cannot be read"), "{error}");
+    let error = Results::read(&there).expect_err("another version");
+    assert!(format!("{error:#}").contains("has version 99"), "{error:#}");
 }
 
 fn with_failed_tests(names: &[&str]) -> RunResult {
