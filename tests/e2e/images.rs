@@ -516,7 +516,7 @@ set -e
 echo changed > kept; rm /usr/src/uploads/invoice -f
 touch /tmp/a /var/log/a /var/lib/api/a /a
 [ "$# $* $TOKEN $KEY" = "3 {port} hunter1 x hunter2 {data}-hunter3" ]
-echo served; exec sleep 600"#;
+echo served; touch /run/served; exec sleep 600"#;
     let project = Project(tempfile::tempdir().unwrap());
     // A container has its own /tmp, but it sees this directory.
     let elsewhere = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
@@ -528,22 +528,25 @@ echo served; exec sleep 600"#;
     project.write("api.env", "KEY={data}-hunter3");
     project.write(".env", &format!("WORDS=hunter1 x\nELSEWHERE={}", elsewhere.path().display()));
     project.labrys("system new db --from compose.yaml").expect_code(0);
+    let ready = "ready = ['{exec}', 'test', '-e', '/run/served']\n";
+    project.write("db/system.toml", &(ready.to_owned() + &project.read("db/system.toml")));
     let labrys = |arguments: &str| {
         let mut command = Command::new(binary("labrys"));
         command.env("TOKEN", "hunter2");
         project.run(command, arguments)
     };
-    project.write("faults.toml", &POWER_CUT.replace("1000", "200"));
+    let kill = "faults = [{ at-ms = 200, duration-ms = 100, kind = 'kill', target = '#1' }]";
+    project.write("faults.toml", kill);
     let options = "--system db --seed 1 --workload none --faults faults.toml --time-limit 1s";
     let expect_served = |finished: Finished| {
-        assert!(project.read("labrys-runs/latest/nodes/api/db.log").ends_with("served\n"));
+        assert!(project.read("labrys-runs/latest/nodes/api/db.log").contains("served\n"));
         assert!(!finished.stdout.contains("hunter") && !finished.stderr.contains("hunter"));
         project.shell("! grep -r hunter db labrys-runs");
     };
     expect_served(labrys(&format!("test {options}")).expect_code(0));
     expect_served(labrys(&format!("sim {options}")).expect_code(0));
     project.write("app/serve.sh", &format!("{SERVE} # fixed"));
-    labrys("sim labrys-runs/latest/test.toml").expect_words(&["./app/serve.sh has changed"]);
+    labrys("sim labrys-runs/latest/test.toml").expect_words(&["have changed: ./app/serve.sh"]);
 
     project.shell("rm -r labrys-runs; echo '\nTOKEN=hunter2' >> .env");
     project.shell("[ $(id -u) != 0 ] || chown -R 65534:65534 .");

@@ -158,10 +158,16 @@ fn split_braced(text: &str) -> Option<(&str, &str)> {
     // A reference ends on its line: at the matching brace, or else at the last one.
     let mut end = None;
     let mut depth = 1;
-    for (at, byte) in text.bytes().enumerate() {
+    let mut bytes = text.bytes().enumerate().take_while(|(_, byte)| *byte != b'\n');
+    while let Some((at, byte)) = bytes.next() {
         match byte {
-            b'\n' => break,
-            b'{' => depth += 1,
+            b'{' => {
+                depth += 1;
+                // Compose does not count a brace right after an opening one.
+                if let Some((at, b'}')) = bytes.next() {
+                    end = Some(at);
+                }
+            }
             b'}' => {
                 depth -= 1;
                 end = Some(at);

@@ -190,7 +190,8 @@ fn plain_scalar(written: String) -> Yaml {
         ".inf" | ".Inf" | ".INF" | "+.inf" | "+.Inf" | "+.INF" => "+Inf".into(),
         "-.inf" | "-.Inf" | "-.INF" => "-Inf".into(),
         ".nan" | ".NaN" | ".NAN" => "NaN".into(),
-        _ if written.starts_with(|c: char| c.is_ascii_digit() || "+-.".contains(c)) => {
+        _ if written.starts_with('.') => float(&written).unwrap_or(written).into(),
+        _ if written.starts_with(|c: char| c.is_ascii_digit() || "+-".contains(c)) => {
             let digits = written.replace('_', "");
             timestamp(&written).or(integer(&digits)).or(float(&digits)).unwrap_or(written).into()
         }

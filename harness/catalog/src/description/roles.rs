@@ -276,6 +276,25 @@ impl Description {
         description
     }
 
+    /// Returns the values that references give to the environment variable `name` of any node.
+    pub(super) fn referenced_values(&self, name: &str) -> Vec<String> {
+        let roles = self.roles.values().chain(self.jobs.values());
+        let mut values = Vec::new();
+        for role in roles.filter(|role| role.compose.is_some()) {
+            let Some(value) = role.environment.get(name) else { continue };
+            for member in 0..role.count {
+                let mut variables = Variables::default();
+                variables.set("member", (member + 1).to_string());
+                for (variable, of_members) in &role.variables {
+                    let own = of_members.get(member).map_or("", String::as_str);
+                    variables.set(variable, variables.fill(own));
+                }
+                values.push(variables.fill(value));
+            }
+        }
+        values
+    }
+
     /// Checks that no name of a node, group, role or job is ambiguous.
     fn check_names(&self) -> Result<(), String> {
         let mut roles: BTreeMap<_, _> =

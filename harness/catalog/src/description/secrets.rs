@@ -49,6 +49,10 @@ impl Description {
     fn register_passwords(&self, given: &[String]) {
         let own_options = self.defaults.option.iter().flatten();
         secrets::register_described_urls(&format!("{:?} {:?}", self.defaults, self.options));
+        // The built-in role of RabbitMQ has no launcher, so its variables are in the journal.
+        for password in self.referenced_values("RABBITMQ_DEFAULT_PASS") {
+            secrets::register_password("RABBITMQ_DEFAULT_PASS", &password);
+        }
         let mut pending = self.client_passwords();
         let mut seen = BTreeSet::new();
         while let Some(text) = pending.pop() {
@@ -110,7 +114,8 @@ impl Description {
         let of_nodes = self.environment.get(name).map(|value| variables.fill(value));
         let inherited = std::env::vars_os().filter(|(other, _)| other == name);
         let inherited = inherited.filter_map(|(_, value)| value.into_string().ok());
-        option.into_iter().chain(of_nodes).chain(inherited).collect()
+        let referenced = self.referenced_values(name);
+        option.into_iter().chain(of_nodes).chain(referenced).chain(inherited).collect()
     }
 }
 

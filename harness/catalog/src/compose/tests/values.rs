@@ -39,6 +39,7 @@ fn a_variable_in_the_compose_file_gets_the_value_that_compose_prints() {
         (r#"'${B:-{"a":1}}'"#, r#"{"a":1}"#),
         ("'{port} {{data}} {system} {prot}'", "{port} {{data}} {system} {prot}"),
         ("'{${B:-port}} $SHELL_ONLY'", "{port} {port}"),
+        ("'${A:+{{b}}c} ${B:-{}}'", "{{b}c} {}"),
         ("", "unset"),
         ("1.10", "1.1"),
         ("022", "18"),
