@@ -434,7 +434,8 @@ fn a_power_cut_neither_hides_a_panic_in_an_unlisted_file_nor_shows_an_old_one() 
         let system = format!(
             "prepare = [['sh', '-c', 'echo panic: old > trace']]\n\
              start = ['sh', '-c', '[ -e {{data}}/seen ] || echo {line} >> trace; \
-             touch {{data}}/seen; sync {{data}}/seen {{data}}; exec sleep 999']\n\
+             for _ in $(seq 8); do echo >> {{data}}/seen; done; \
+             sync {{data}}/seen {{data}}; exec sleep 999']\n\
              ready = ['test', '-e', '{{data}}/seen']"
         );
         let directory = crate::services::project(&[("system.toml", &system)]);
