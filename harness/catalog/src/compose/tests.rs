@@ -152,7 +152,7 @@ services:
          `shop-leader`",
         "redis1: ignored: `cap_add`",
         "the volume `files` is shared",
-        "redis1, redis2: separate roles, because `restart` differs",
+        "redis1, redis2: separate roles, because `start` differs",
         "clients connect to `redis2`",
     ];
     assert_eq!(translation.notes.len(), notes.len(), "{:#?}", translation.notes);

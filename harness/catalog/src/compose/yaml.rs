@@ -81,9 +81,14 @@ fn check_depth(depth: usize) -> Result<(), String> {
 
 /// Returns the documents in `text`, with aliases and merge keys (`<<`) resolved.
 pub(super) fn parse(text: &str, budget: &mut Budget) -> Result<Vec<Yaml>, String> {
+    // The parser panics if a block scalar ends the input without a line break.
+    let is_open = !text.ends_with('\n');
+    let closed = if is_open { format!("{text}\n") } else { text.to_owned() };
+    let has_last_line = text.rsplit('\n').next().is_some_and(|line| !line.trim().is_empty());
+    let added_line = has_last_line.then(|| text.lines().count() as u64);
     let mut parser = Parser::new();
-    parser.set_input(text.as_bytes());
-    let mut reader = Reader { parser, anchors: BTreeMap::new(), budget, line: 1 };
+    parser.set_input(closed.as_bytes());
+    let mut reader = Reader { parser, anchors: BTreeMap::new(), budget, line: 1, added_line };
     reader.documents().map_err(|problem| format!("line {}: {problem}", reader.line))
 }
 
@@ -92,12 +97,20 @@ struct Reader<'a> {
     anchors: BTreeMap<String, Yaml>,
     budget: &'a mut Budget,
     line: u64,
+    /// The index of the line after a break that the file does not have.
+    added_line: Option<u64>,
 }
 
 impl Reader<'_> {
     fn next(&mut self) -> Result<EventData, String> {
         match self.parser.parse() {
-            Ok(Event { data, start_mark, .. }) => {
+            Ok(Event { mut data, start_mark, end_mark, .. }) => {
+                if let EventData::Scalar { value, .. } = &mut data
+                    && Some(end_mark.line) == self.added_line
+                    && value.ends_with('\n')
+                {
+                    value.pop();
+                }
                 self.line = start_mark.line + 1;
                 Ok(data)
             }
