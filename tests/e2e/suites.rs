@@ -163,7 +163,8 @@ fn a_command_runs_as_given_and_its_verdict_names_its_programs() {
 
 #[test]
 fn results_past_their_limit_are_unknown_and_keep_a_failure() {
-    let huge = |file: &str, start: &str| format!("echo '{start}' > {file}; truncate -s 513M {file}");
+    let huge =
+        |file: &str, start: &str| format!("echo '{start}' > {file}; truncate -s 513M {file}");
     let failed_assertion = concat!(
         r#"{"antithesis_assert": {"assert_type": "always", "message": "is 404", "#,
         r#""hit": true, "must_hit": true, "condition": false}}"#
