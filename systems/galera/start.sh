@@ -8,6 +8,7 @@ while :; do
   position= bootstrap=
   if [ "$number" = 1 ] && ! [ -e founded ]; then
     touch founded
+    sync founded .
     bootstrap=--wsrep-new-cluster
   elif [ -e "$data/grastate.dat" ]; then
     # Recover the node's replication position, as Debian's service does, so that the node can skip a full state transfer.

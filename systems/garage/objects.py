@@ -6,7 +6,6 @@ FOLDER_SIZE = 30
 SIZES = [16, 16, 4_000, 300_000]
 ready = {"f": "list", "key": "ready"}
 other_keys = []
-other_keys = []
 numbers = itertools.count()
 stored = []
 

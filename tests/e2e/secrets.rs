@@ -107,6 +107,20 @@ fn after_sigkill_neither_the_history_nor_any_output_has_a_secret() {
 }
 
 #[test]
+fn after_sigkill_the_uploaded_log_has_no_secret_that_a_node_appended_by_name() {
+    let project = project("start = ['sh', '-c', 'echo own $LABRYS_SECRET_A >> db.log; sleep 600']");
+    let project = project.path();
+    let mut test = labrys(project, &format!("test {SMALL} --time-limit 10m -- sleep 600"));
+    test.env("LABRYS_SECRET_A", "hunter2-a").stdout(Stdio::null()).stderr(Stdio::null());
+    let test = Process(test.spawn().unwrap());
+    let uploaded = || fs::read_to_string(project.join("labrys-runs/latest/logs/n1.log"));
+    let has_line = || uploaded().is_ok_and(|log| log.contains("own "));
+    eventually(60, "the log has the line", || nothing(usize::from(!has_line())));
+    drop(test);
+    assert_eq!(uploaded().unwrap(), "own [****1]\n");
+}
+
+#[test]
 fn logs_are_searched_without_their_masks() {
     for command in ["test", "sim"] {
         let project = project(

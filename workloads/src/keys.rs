@@ -162,17 +162,26 @@ impl KeyCheck {
         if self.other.is_some() {
             return None;
         }
-        let defines = |model: ModelId| model.declaration().function(&rest.f).is_some();
+        let defines = |model: ModelId, f: &str| model.declaration().function(f).is_some();
         // A transfer names accounts, which only these models put under the operation's key.
         let stores = |model: &ModelId| ![ModelId::Accounts, ModelId::Bank].contains(model);
-        let is_value_data = self.model.is_some_and(defines)
-            || ModelId::ALL.into_iter().filter(stores).any(defines)
-            || has_steps(rest)
-            || rest.value.as_int().is_some();
+        let takes_data = |f: &str| {
+            self.model.is_some_and(|model| defines(model, f))
+                || ModelId::ALL.into_iter().filter(stores).any(|model| defines(model, f))
+        };
+        let step_takes_data = |step: &Value| match step.as_sequence() {
+            Some([f, _] | [f, _, _]) => f.as_text().is_some_and(takes_data),
+            Some(_) | None => false,
+        };
+        let steps = if has_steps(rest) { rest.value.as_sequence() } else { None };
         let is_known =
             |name: &str| ModelId::ALL.iter().any(|it| it.declaration().reads_field(name));
         let mut unknown: Vec<(&str, &Value)> = Vec::new();
-        if !is_value_data {
+        if let Some(steps) = steps {
+            let steps = steps.iter().filter(|step| !step_takes_data(step));
+            let arguments = steps.flat_map(|step| &step.as_sequence().unwrap_or_default()[2..]);
+            unknown.extend(arguments.map(|argument| ("value", argument)));
+        } else if !takes_data(&rest.f) {
             unknown.push(("value", &rest.value));
         }
         let fields = rest.fields.iter().filter(|(name, _)| !is_known(name));
@@ -262,6 +271,9 @@ mod tests {
             (r#"{"f":"txn","value":[["r","/a",null],["r","",null]]}"#, "Begin all with `/`"),
             (r#"{"f":"rename","key":"a","value":"b"}"#, "\"b\" in `value` may be another key"),
             (r#"{"f":"write","key":1,"value":5,"also":[2]}"#, "2 in `also` may be another key"),
+            (r#"{"f":"migrate","key":1,"value":2}"#, "2 in `value` may be another key"),
+            (r#"{"f":"txn","value":[["rename","a","b"]]}"#, "\"b\" in `value` may be"),
+            (r#"{"f":"txn","value":[["transfer","a","b",5]]}"#, "\"b\" in `value` may be"),
             (transfer, "may be another key"),
         ] {
             let refusal = admit(json, None, "own.py").expect_err(json);
@@ -271,6 +283,7 @@ mod tests {
             (r#"{"f":"cas","key":"a","value":["b","c"]}"#, None, "own.py"),
             (r#"{"f":"order","key":"a","value":7,"stock":20}"#, None, "own.py"),
             (r#"{"f":"put","key":"a","value":"b","if_match":"c"}"#, None, "own.py"),
+            (r#"{"f":"txn","value":[["r",1,null],["w",1,2],["append",1,2]]}"#, None, "own.py"),
             (r#"{"f":"batch","value":[["put","a","b"]]}"#, None, "own.py"),
             (r#"{"f":"rename","key":"a","value":"b"}"#, Some(&["value"][..]), "own.py"),
             (r#"{"f":"label","key":"a","value":"b"}"#, Some(&[]), "own.py"),

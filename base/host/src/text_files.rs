@@ -34,8 +34,8 @@ pub struct FileSearch {
 pub struct TextFile {
     /// Its length.
     pub bytes: u64,
-    /// Whether it is certain that all of its content was written during the run.
-    pub is_new: bool,
+    /// Whether it is certain that it was changed during the run.
+    pub has_changed: bool,
 }
 
 impl FileSearch {
@@ -63,8 +63,9 @@ impl FileSearch {
             if file.len() == 0 || is_program || !is_text(&path) {
                 return None;
             }
-            let is_new = began.is_some_and(|began| file.created().is_ok_and(|born| born >= began));
-            Some((path, TextFile { bytes: file.len(), is_new }))
+            let has_changed =
+                began.is_some_and(|began| file.modified().is_ok_and(|at| at >= began));
+            Some((path, TextFile { bytes: file.len(), has_changed }))
         };
         paths.into_iter().filter_map(describe).collect()
     }

@@ -61,6 +61,31 @@ static LOGS: Mutex<BTreeMap<PathBuf, Arc<Log>>> = Mutex::new(BTreeMap::new());
 struct Log {
     original: File,
     progress: Mutex<Progress>,
+    second: Mutex<Option<SecondCopy>>,
+}
+
+/// A masked copy whose name no program knows, so that none appends to it.
+struct SecondCopy {
+    masked: File,
+    stream: Stream,
+    copied_bytes: u64,
+}
+
+impl SecondCopy {
+    fn update(&mut self, original: &File) -> io::Result<()> {
+        if original.metadata()?.len() < self.copied_bytes {
+            self.copied_bytes = 0;
+        }
+        loop {
+            let most_bytes = CHUNK_BYTES.min(LIMIT_BYTES - self.copied_bytes);
+            let chunk = read_part(original, self.copied_bytes, most_bytes)?;
+            if chunk.is_empty() {
+                return Ok(());
+            }
+            self.masked.write_all(&self.stream.push(&chunk))?;
+            self.copied_bytes += chunk.len() as u64;
+        }
+    }
 }
 
 struct Progress {
@@ -144,6 +169,18 @@ pub fn patterns_of_simulated(path: &Path) -> Option<Vec<String>> {
     serde_json::from_slice(&std::fs::read(file_of_patterns(path)).ok()?).ok()
 }
 
+/// Gives the log at `path` a second name, which never has a secret. While the log is being written,
+/// that is a copy, because a program may append to the log by its name.
+///
+/// # Errors
+/// The file cannot be created.
+pub fn publish(path: &Path, name: &Path) -> io::Result<()> {
+    let Some(log) = lock(&LOGS).get(path).cloned() else { return std::fs::hard_link(path, name) };
+    let masked = File::options().append(true).create_new(true).open(name)?;
+    *lock(&log.second) = Some(SecondCopy { masked, stream: Stream::default(), copied_bytes: 0 });
+    Ok(())
+}
+
 /// Returns where the file at `path` can be read without masks or delay.
 pub fn source(path: &Path) -> PathBuf {
     let log = lock(&LOGS).get(path).cloned();
@@ -219,7 +256,7 @@ impl Log {
         };
         let original = tempfile::tempfile_in(directory)?;
         rustix::fs::fcntl_setfl(&original, OFlags::APPEND)?;
-        Ok(Log { original, progress: Mutex::new(progress) })
+        Ok(Log { original, progress: Mutex::new(progress), second: Mutex::new(None) })
     }
 
     fn path_of_original(&self) -> PathBuf {
@@ -238,6 +275,8 @@ impl Log {
             progress.adopt_all(&self.original)?;
             progress.copy_from(&self.original)
         });
+        // It matters only if the run is killed, and the log itself reports a full disk.
+        lock(&self.second).take_if(|second| second.update(&self.original).is_err());
         free_excess(&self.original);
     }
 

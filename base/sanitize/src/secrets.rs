@@ -46,8 +46,8 @@ const DESCRIBED: &str = "_DESCRIBED";
 const MIN_BYTES: usize = 6;
 /// Maximum length of a secret.
 const MAX_BYTES: usize = 64 << 10;
-/// The most letters of a password that may also be an ordinary word, such as `elasticsearch`.
-const MAX_WORD_BYTES: usize = 13;
+/// The most letters of a password that may also be an ordinary word, such as `minioadmin`.
+const MAX_WORD_BYTES: usize = 10;
 
 #[derive(Default)]
 struct Registry {
@@ -166,18 +166,26 @@ pub fn conceal(text: &str) -> String {
 }
 
 /// Like [`conceal`], for an argument or a variable of a node. A password that may be ordinary text
-/// is concealed too, if it is the whole value.
+/// is concealed too, wherever it is a whole word of a shell or the value of an assignment.
 pub fn conceal_argument(text: &str) -> String {
     let registry = registry();
-    let is_whole = |password: &str| {
-        text.strip_suffix(password).is_some_and(|name| name.is_empty() || name.ends_with('='))
-    };
-    let whole = registry.variables.iter().find(|(variable, password)| {
-        matches!(scope_of(variable), Scope::Option(_)) && is_whole(password)
-    });
-    let Some((variable, password)) = whole else { return registry.conceal(text, |_, _| true) };
-    let name = registry.conceal(&text[..text.len() - password.len()], |_, _| true);
-    format!("{name}${{{variable}}}")
+    let passwords = registry
+        .variables
+        .iter()
+        .filter(|(variable, _)| matches!(scope_of(variable), Scope::Option(_)));
+    let is_boundary = |c: char| c.is_whitespace() || "='\";".contains(c);
+    let mut text = registry.conceal(text, |_, _| true);
+    for (variable, password) in passwords {
+        let starts: Vec<usize> = text.match_indices(password.as_str()).map(|(at, _)| at).collect();
+        for start in starts.into_iter().rev() {
+            let end = start + password.len();
+            let neighbors = [text[..start].chars().next_back(), text[end..].chars().next()];
+            if neighbors.into_iter().flatten().all(is_boundary) {
+                text.replace_range(start..end, &format!("${{{variable}}}"));
+            }
+        }
+    }
+    text
 }
 
 /// Like [`conceal`], for an option of a test. A password that the description spells out stays,

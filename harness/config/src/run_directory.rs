@@ -303,7 +303,7 @@ impl RunDirectory {
                 let _ = fs::remove_file(&link);
                 // A file system without hard links still has the log itself.
                 let _ = labrys_sanitize::fs::create_dir(&self.logs())
-                    .and_then(|()| fs::hard_link(log, link));
+                    .and_then(|()| labrys_sanitize::output::publish(&log, &link));
             }
         }
     }

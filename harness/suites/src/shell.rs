@@ -6,14 +6,21 @@
 //! author knows what such an exit code means. So `sh` decides whether the text has failed, and a
 //! pass counts only if the text also passes [strictly](strict).
 
-/// Fails the shell if its last pipeline has a failure on the left. `pipefail` alone would turn a
-/// crash of `dump` into a pass of `! dump | grep -q LOST`.
-const ON_EXIT: &str = r#"trap 'case "$? ${PIPESTATUS[*]}" in "0 "*[1-9]*" "*) exit 1; esac' EXIT"#;
+/// Ends the shell with a failure that `pipefail` alone misses.
+///
+/// Before each command and at the end, that is a pipeline which has passed although its left side
+/// has failed, as when `dump` crashes in `! dump | grep -q LOST`, or a `!` that has failed, which
+/// `-e` ignores. Within `$(…)`, whose exit code may be lost, it is any failure on the left.
+const TRAPS: &str = concat!(
+    r#"trap 'case "$? ${PIPESTATUS[*]}" in "0 "*[1-9]*" "*) exit 1;; "1 "*[1-9]*) ;; "#,
+    r#""1 "*) exit 1; esac' DEBUG EXIT; "#,
+    r#"trap 'case "${PIPESTATUS[*]}" in *[1-9]*" "*) kill $$; esac' ERR"#,
+);
 
 /// What to say about a text that passes, but not strictly.
 pub(super) const HIDDEN_FAILURE: &str = "passed only because the shell ignores a program that \
-    failed on the left of a pipe, which may or may not be a violation. Give --finally a script \
-    that exits with 0 only if the check has passed";
+    failed on the left of a pipe or after `!`, which may or may not be a violation. Give \
+    --finally a script that exits with 0 only if the check has passed";
 
 /// Returns the command that runs `text`.
 pub(super) fn plain(text: &str) -> Vec<String> {
@@ -26,8 +33,8 @@ pub(super) fn strict(text: &str) -> Option<Vec<String>> {
     if !text.replace("||", "").contains('|') {
         return None;
     }
-    let script = format!("{ON_EXIT}; {text}");
-    Some(["bash", "--posix", "-o", "pipefail", "-ec", &script].map(String::from).to_vec())
+    let script = format!("{TRAPS}; {text}");
+    Some(["bash", "--posix", "-o", "pipefail", "-Eec", &script].map(String::from).to_vec())
 }
 
 #[cfg(test)]
@@ -47,7 +54,9 @@ mod tests {
             ("false || true", "passed"),
             ("echo 'a|b' | grep -qE 'a|c' # a comment", "passed"),
             ("! echo fine | grep -q LOST", "passed"),
-            ("test $(grep LOST /dev/null | wc -l) = 0", "passed"),
+            ("test $(echo fine | wc -l) = 1", "passed"),
+            ("! echo fine | grep -q LOST; echo examined 5", "passed"),
+            ("if echo fine | grep -q LOST; then exit 1; fi; echo examined 5", "passed"),
             ("false | cat || true", "passed"),
             ("true | false", "failed"),
             ("! yes LOST | grep -q LOST", "failed"),
@@ -60,6 +69,10 @@ mod tests {
             ("false |\ncat || exit 1", "unknown"),
             ("f() { false | cat; }; for i in 1 2; do f; done", "unknown"),
             ("! false | grep -q LOST", "unknown"),
+            ("! false | grep -q LOST && echo examined 5", "unknown"),
+            ("! echo LOST | grep -q LOST; echo examined 5", "unknown"),
+            ("if false | grep -q LOST; then exit 1; fi; echo examined 5", "unknown"),
+            ("test \"$(false | wc -l)\" = 0", "unknown"),
             ("yes | head -1", "unknown"),
             ("grep LOST /dev/null | wc -l", "unknown"),
         ] {

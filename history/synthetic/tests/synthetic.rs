@@ -93,7 +93,10 @@ fn the_seed_determines_the_history() {
 fn histories_match_their_golden_hashes() {
     // Golden FNV-1a hashes. If a history changes, benchmark results are no longer comparable.
     let hash = |recipe: Recipe| {
-        let bytes = text(&history(recipe, 1));
+        let text = String::from_utf8(text(&history(recipe, 1))).unwrap();
+        let bytes = text
+            .replacen(&format!(",\"labrys-history\":{}", labrys_history::VERSION), "", 1)
+            .into_bytes();
         bytes.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
             (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
         })

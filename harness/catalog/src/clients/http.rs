@@ -303,7 +303,10 @@ impl Http {
             Some(serde_json::Value::Null) => Ok(Value::Nil),
             Some(serde_json::Value::String(value)) if value.is_empty() => Ok(Value::Nil),
             Some(serde_json::Value::String(value)) => Ok(decode(value)),
-            Some(value) => Ok(decode(&value.to_string())),
+            Some(value) => {
+                let text = value.to_string();
+                Ok(serde_json::from_slice(text.as_bytes()).unwrap_or_else(|_| decode(&text)))
+            }
             None => Err(format!("`{}` is not in `{}`", self.value, quoted(body))),
         }
     }

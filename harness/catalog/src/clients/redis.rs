@@ -19,7 +19,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 
 use crate::clients::registers::{
-    MAX_REPLY_BYTES, Redirect, RegisterProtocol, Response, decode, tcp,
+    MAX_REPLY_BYTES, Redirect, RegisterProtocol, Response, decode_written, tcp,
 };
 use crate::description::Variables;
 
@@ -131,7 +131,7 @@ impl RegisterProtocol for Redis {
             Reply::Nil if is_cas => Ok(Response::Mismatch),
             Reply::Text(text) if is_cas && text == "0" => Ok(Response::Mismatch),
             Reply::Nil => Ok(Response::Done(Value::Nil)),
-            Reply::Text(text) => Ok(Response::Done(decode(&text))),
+            Reply::Text(text) => Ok(Response::Done(decode_written(&text))),
             Reply::List(items) => Ok(Response::Unreadable(format!(
                 "unexpected array reply of {} elements",
                 items.len()

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use labrys_config::{ConfigError, invalid};
-use labrys_history::{UNREADABLE_REPLY, Value};
+use labrys_history::{UNREADABLE_REPLY, Value, read_value};
 use labrys_workloads::client::error;
 use labrys_workloads::register::{PRECONDITION_FAILED, RegisterOp};
 use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
@@ -320,8 +320,15 @@ pub(crate) async fn tcp(address: &str) -> Result<TcpStream, String> {
     Ok(stream)
 }
 
-/// Parses a value returned as text. Clients write only integers; anything else is kept as a string,
-/// so that the checker reports it.
+/// Returns the value that a client writes as `text`, since a user's workload may write any. Other
+/// text is kept as a string, so that the checker reports it.
+pub(crate) fn decode_written(text: &str) -> Value {
+    let readings = [serde_json::from_slice(text.as_bytes()).ok(), read_value(text).ok()];
+    let written = readings.into_iter().flatten().find(|value: &Value| value.to_string() == text);
+    written.unwrap_or_else(|| decode(text))
+}
+
+/// Parses an integer that is returned as text, and keeps anything else as a string.
 pub(crate) fn decode(text: &str) -> Value {
     text.parse().map_or_else(|_| Value::from(text), Value::Int)
 }

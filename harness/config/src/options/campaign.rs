@@ -71,6 +71,9 @@ fn inline(fault: &TimedFault) -> String {
 
 /// Wraps a line of text into TOML comment lines.
 fn wrapped_comment(text: &str) -> String {
+    if text.trim().is_empty() {
+        return "#\n".to_owned();
+    }
     let options = textwrap::Options::new(LINE_CHARS)
         .initial_indent("# ")
         .subsequent_indent("# ")

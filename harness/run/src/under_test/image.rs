@@ -74,6 +74,15 @@ impl ImageNode {
         let volumes = image.volumes.iter().cloned().chain(variables.fill_line(&options.volumes));
         let mut volumes: Vec<String> =
             volumes.map(|path| format!("/{}", path.trim_matches('/'))).collect();
+        let is_copied = |volume: &&String| {
+            options.copies.keys().any(|target| target.trim_matches('/') == volume.trim_matches('/'))
+        };
+        if let Some(volume) = options.volumes.iter().find(is_copied) {
+            anyhow::bail!(
+                "{volume} is in both `container.volumes` and `container.copies`. Keep the data in \
+                 a directory of its own, such as {volume}/data, and make that the volume"
+            );
+        }
         // A mount replaces a volume of the image.
         volumes.retain(|volume| {
             options

@@ -60,8 +60,8 @@ pub struct Processes {
 const SHOWN_LINES: usize = 20;
 
 /// A common reason why a program that starts in the user's shell does not start as a node.
-const MISSING_VARIABLE_HINT: &str = "If it needs a variable of your environment, name that in the \
-    description: pass-environment = [\"NAME\"]\n";
+const MISSING_VARIABLE_HINT: &str = "If it needs a variable of your environment, see that it is set, \
+    and name it in the description: pass-environment = [\"NAME\"]\n";
 
 /// Log lines recorded in the history. Many are needed, because a register dump and a stack trace
 /// may follow the line that gives the cause of a crash.

@@ -24,7 +24,7 @@ use serde::Deserialize;
 use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 
-use crate::clients::registers::{CONNECT_TIMEOUT, RegisterProtocol, Response, decode};
+use crate::clients::registers::{CONNECT_TIMEOUT, RegisterProtocol, Response, decode_written};
 use crate::clients::{NodeStatus, StatusSource};
 
 pub use client::Client;
@@ -118,7 +118,9 @@ impl Etcd {
             RegisterOp::Read => {
                 let found = client.get(key, self.reads == Reads::Serializable).await?;
                 Response::Done(
-                    found.map_or(Value::Nil, |value| decode(&String::from_utf8_lossy(&value))),
+                    found.map_or(Value::Nil, |value| {
+                        decode_written(&String::from_utf8_lossy(&value))
+                    }),
                 )
             }
             RegisterOp::Write(value) => {
@@ -219,8 +221,15 @@ mod tests {
 
     #[test]
     fn written_values_round_trip_and_foreign_values_are_preserved() {
-        assert_eq!(decode(&String::from_utf8_lossy(&encode(&Value::Int(-3)))), Value::Int(-3));
-        assert_eq!(decode("x"), Value::from("x"));
+        assert_eq!(
+            decode_written(&String::from_utf8_lossy(&encode(&Value::Int(-3)))),
+            Value::Int(-3)
+        );
+        assert_eq!(decode_written("x"), Value::from("x"));
+        for json in [r#""v2""#, r#""7""#, "[1, \"a\"]", r#"{"a": [true]}"#, "1.5"] {
+            let value: Value = serde_json::from_str(json).unwrap();
+            assert_eq!(decode_written(&String::from_utf8_lossy(&encode(&value))), value);
+        }
     }
 
     #[tokio::test]

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use anyhow::Result;
 use labrys_catalog::description::oracles::{
@@ -17,6 +17,7 @@ use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_host::{FileSearch, Host};
 use labrys_testbed::image::writable_layers;
 use labrys_testbed::process::lock;
+use regex::bytes::Regex;
 
 use super::Cluster;
 use crate::under_test::Processes;
@@ -65,6 +66,17 @@ fn is_ours(name: &Path) -> bool {
         || top.starts_with("disk.json")
 }
 
+/// Removes the lines that may be source code, which a node may install as it starts. A runtime does
+/// not indent its report, and prints `AssertionError` before a message or alone.
+fn without_source(text: &[u8]) -> Vec<u8> {
+    static MENTION: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"^\s|AssertionError(:\r?$|[^: \r]| [^\[])|(=|raise) AssertionError")
+            .expect("the pattern is tested")
+    });
+    let lines = text.split(|byte| *byte == b'\n').filter(|line| !MENTION.is_match(line));
+    lines.collect::<Vec<_>>().join(&b'\n')
+}
+
 impl UnlistedLogs {
     /// Skips what is in the node's files before its first start.
     fn skip(&mut self) -> Result<()> {
@@ -84,9 +96,9 @@ impl UnlistedLogs {
         for (path, file) in self.host.text_files(&self.search)? {
             if !self.search.roots.iter().any(|root| path.starts_with(root)) {
                 self.search.roots.push(path.clone());
-                // It may have the panics of earlier runs, but none of a simulated run outlives it.
-                let is_new = file.is_new || self.host.is_supervised();
-                self.searched_bytes.insert(path.clone(), if is_new { 0 } else { file.bytes });
+                // If the run has changed it already, nothing says which of its lines are older.
+                let has_changed = file.has_changed || self.host.is_supervised();
+                self.searched_bytes.insert(path.clone(), if has_changed { 0 } else { file.bytes });
             }
             let name = self.name_of(&path).to_owned();
             let has_copy = files.contains_key(&name) && path.starts_with(&self.works_in);
@@ -118,7 +130,12 @@ impl UnlistedLogs {
             // The node may have removed it since.
             let Ok(gained) = self.host.read_file_from(&path, from) else { continue };
             self.searched_bytes.insert(name, bytes);
-            let found = rules.patterns.scan(self.host.name(), &gained, &circumstances, |_| 0)?;
+            let found = rules.patterns.scan(
+                self.host.name(),
+                &without_source(&gained),
+                &circumstances,
+                |_| 0,
+            )?;
             if let Some(Observation::Invariant { what, .. }) = found.into_iter().next()
                 && !self.is_copy(&path, &gained, &rules.system)
             {
@@ -257,5 +274,21 @@ impl Cluster {
             has_disk_faults: self.settings.disk_faults || self.settings.reboots,
             system: self.system.directory.clone(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reports_of_runtimes_stay_and_source_code_goes() {
+        let reports = "AssertionError\n12:00 ERROR AssertionError: two leaders\n\
+            AssertionError [ERR_ASSERTION]: no\nException in thread \"a\" java.lang.AssertionError\n\
+            panic: index out of order";
+        let source = "    raise AssertionError\nexcept AssertionError:\nfailure = AssertionError\n\
+            class Failed(AssertionError):\nvar AssertionError = require('a');\n\t// panicked at";
+        let text = format!("{source}\n{reports}");
+        assert_eq!(String::from_utf8(without_source(text.as_bytes())).unwrap(), reports);
     }
 }

@@ -60,7 +60,8 @@ impl Cluster {
             .find_map(|(name, _)| file_in_working_directory(&name).map(|file| (name, file)))?;
         let reason = format!(
             "{name} wrote {} in the working directory of its container, where no power cut \
-             reaches. Put the file into a directory of `container.volumes`",
+             reaches. If it is data, move it to a directory of its own, and list that in \
+             `container.volumes`. If it is a log, move it to /var/log",
             file.display()
         );
         let unknown = Validity::Unknown(UnknownKind::NothingTested);
