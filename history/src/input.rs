@@ -103,8 +103,8 @@ impl Input {
         &self.text
     }
 
-    /// Returns the text of the file that has `offset`, as far as it belongs to one part, and without
-    /// its leading comments.
+    /// Returns the text of the file that has `offset`, as far as it belongs to one part, and
+    /// without its leading comments.
     #[must_use]
     pub fn file_at(&self, offset: usize) -> &[u8] {
         let mut sections = self.file_with(offset).into_iter().flat_map(|file| &file.sections);
@@ -162,7 +162,10 @@ impl Input {
         });
         let sections = sections(&self.text, content).map_err(|offset| ReadError::Malformed {
             location: self.location(offset),
-            message: format!("expected one whole event on each line, because `{PART_FIELD}` divides this file into parts"),
+            message: format!(
+                "expected one whole event on each line, because `{PART_FIELD}` divides this \
+                 file into parts"
+            ),
         })?;
         if let Some(version) = sections.iter().filter_map(|section| section.version).max()
             && version > VERSION

@@ -89,6 +89,7 @@ fn each_stored_format_has_the_shape_of_its_version_and_a_sample() {
     }
     assert!(
         missing.is_empty(),
-        "these formats have changed. See \"Change a stored format\" in CONTRIBUTING.md: {missing:#?}"
+        "these formats have changed. See \"Change a stored format\" in CONTRIBUTING.md: \
+         {missing:#?}"
     );
 }

@@ -365,7 +365,7 @@ fn the_second_result_of_a_queued_run_counts_even_after_a_resume() {
             "seed": 1_000_000,
             "validity": "invalid",
             "violates": only("set"),
-            "undecided": [{"checker": "recovery", "unknown_kind": "not-recovered", "message": ""}],
+            "undecided": [{"checker": "recovery", "unknown_kind": "incomplete", "message": ""}],
         }),
     );
     eventually(60, "the ledger has both results", || {

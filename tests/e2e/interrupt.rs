@@ -73,7 +73,10 @@ fn an_interrupted_run_with_a_violation_is_invalid() {
     // The node fails when it shuts down, so the violation does not depend on when the signal
     // arrives. The store may end before the trap runs.
     let store = directory.path().join("store");
-    let script = r#"trap 'kill -KILL $store; exit 9' TERM; "$LABRYS_STORE" "$@" & store=$!; wait $store; exit 9"#;
+    let script = concat!(
+        "trap 'kill -KILL $store; exit 9' TERM; ",
+        r#""$LABRYS_STORE" "$@" & store=$!; wait $store; exit 9"#
+    );
     fs::write(&store, format!("#!/bin/sh\n{script}\n")).unwrap();
     fs::set_permissions(&store, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     let mut test = labrys(directory.path(), &format!("test {ENDLESS}"));

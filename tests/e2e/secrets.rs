@@ -73,8 +73,8 @@ fn a_node_on_another_machine_gets_the_same_variables_and_its_files_arrive_masked
          start = ['sh', '-c', 'env | grep -v ^QUIET=; echo ${#QUIET} bytes; exec sleep 600']",
     );
     let mut test = machines.labrys(
-        "test --testbed ssh --hosts hosts.toml --system db.toml --nodes 1 --workload none --nemesis kill \
-         --nemesis-interval 300ms --time-limit 2s --swarm false",
+        "test --testbed ssh --hosts hosts.toml --system db.toml --nodes 1 --workload none \
+         --nemesis kill --nemesis-interval 300ms --time-limit 2s --swarm false",
     );
     test.envs(["DEPLOY_TOKEN", "QUIET", "KEY"].map(|name| (name, format!("hunter2-{name}"))));
     let finished = finish(test.env("ASAN_OPTIONS", "verbosity=0"));
@@ -170,7 +170,8 @@ for line in sys.stdin:
     request = json.loads(line)
     if request["f"] == "write" and not (value and "STALE" in sys.argv):
         value = request["value"]
-    print(json.dumps({"type": "ok", "value": value if request["f"] == "read" else None}), flush=True)
+    result = value if request["f"] == "read" else None
+    print(json.dumps({"type": "ok", "value": result}), flush=True)
 "#;
 
 const ROTATION: &str = r#"
@@ -314,4 +315,28 @@ fn a_violation_after_a_flood_of_a_log_is_found_in_little_memory() {
             .expect_words(&["panic: late"]);
         assert!(node_log(project).len() < 66 << 20);
     }
+}
+
+#[test]
+#[ignore = "slow: searches 700 MiB"]
+fn a_huge_log_file_or_file_of_assertions_hides_no_violation() {
+    for (node, code, words) in [
+        ("truncate -s 700M app.log; printf '\\npanic: late\\n' >> app.log", INVALID, "panic: late"),
+        ("truncate -s 700M $ANTITHESIS_SDK_LOCAL_OUTPUT", UNKNOWN, "64 MiB of assertions"),
+    ] {
+        let project = project("start = ['sh', '{system}/node.sh']\nlogs.files = ['app.log']");
+        let project = project.path();
+        fs::write(project.join("db/node.sh"), format!("{node}; exec sleep 600")).unwrap();
+        run_within_memory(project, 700, &format!("test {SMALL} --time-limit 1s -- true"))
+            .expect_code(code)
+            .expect_words(&[words]);
+    }
+}
+
+#[test]
+fn an_endless_initial_value_is_refused() {
+    let project = tempfile::tempdir().unwrap();
+    run_within_memory(project.path(), 700, "check history.csv --initial @/dev/zero")
+        .expect_code(crate::common::USAGE)
+        .expect_words(&["limit of 64 MiB"]);
 }

@@ -187,7 +187,7 @@ fn each_end_of_a_command_has_its_verdict_on_both_testbeds() {
             UNKNOWN,
             "skipped them all; see nodes/clients/commands.log",
         ),
-        ("redis-cli -h db ping; echo '<testsuite>' > $1/a.xml", "", UNKNOWN, "not JUnit XML"),
+        ("redis-cli -h db ping; echo '<testsuite>' > $1/a.xml", "", UNKNOWN, "as JUnit XML"),
         ("sleep 99", "--recovery-timeout 3s", UNKNOWN, "was cut off"),
     ];
     for (script, options, code, words) in table {

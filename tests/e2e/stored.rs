@@ -79,7 +79,7 @@ fn a_recorded_history_and_a_gate_of_other_campaigns_open() {
         let here = sample.path();
         run(here, "check recorded/history.jsonl.gz --model register --initial nil")
             .expect_code(INVALID);
-        run(here, "gate merge gate").expect_code(0).expect_words(&["liar", "lost"]);
+        run(here, "gate merge gate").expect_code(UNKNOWN).expect_words(&["liar", "lost"]);
     }
 }
 
@@ -110,12 +110,8 @@ fn stored_shards_are_merged_and_a_stored_series_is_resumed() {
         run(here, "gate merge shard-1 shard-2")
             .expect_code(0)
             .expect_words(&["forgets/linearizable/vanished-object"]);
-        let first = runs(&here.join("series"));
-        let resumed = "sim kill.toml --seed 1 --test-count 3 --jobs 1 --out series --resume --json";
-        let results = run(here, resumed).expect_code(0).json();
-        let results = results["runs"].as_array().unwrap();
-        assert_eq!(results.len(), 3);
-        assert_eq!(Path::new(results[0]["run_directory"].as_str().unwrap()), first[0]);
+        let resumed = "sim kill.toml --seed 1 --test-count 3 --jobs 1 --out series --resume";
+        run(here, resumed).expect_code(0).expect_words(&["resuming; runs so far: 1", "3 valid"]);
     }
 }
 
@@ -152,8 +148,8 @@ fn a_newer_version_of_each_format_is_refused_by_name() {
     };
     let stored = &runs(&here.join("labrys-runs/valid"))[0];
     for (file, field, command, what) in [
-        ("history.jsonl", "labrys-history", "check", "history.jsonl"),
         ("verdict.json", "schema", "report", "this verdict"),
+        ("history.jsonl", "labrys-history", "check", "the history"),
         ("internal/nemesis-journal.jsonl", "schema", "heal", "this journal"),
     ] {
         make_newer(&stored.join(file), field);

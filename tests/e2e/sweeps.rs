@@ -348,8 +348,8 @@ fn late_harm_is_traced_to_its_point() {
     assert!(reported.contains(r#"sweep = ["kill after worker to db: SET lease"]"#), "{reported}");
 }
 
-/// Returns a service whose worker ships a job again `delay_s` after it has lost its connection, from
-/// a timer that dies with it.
+/// Returns a service whose worker ships a job again `delay_s` after it has lost its connection,
+/// from a timer that dies with it.
 fn service_with_timer(delay_s: u32) -> TempDir {
     let service = service(ONCE);
     let timer = format!("{{ sleep {delay_s}; redis-cli -h db rpush shipped again; }} &");

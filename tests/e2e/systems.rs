@@ -566,7 +566,7 @@ fn the_harness_and_the_nemesis_name_no_system() {
         code(&root().join(directory), &mut lines);
     }
     assert!(lines.len() > 10_000, "{} lines", lines.len());
-    let names = ["etcd", "postgres", "redis", "labrys-store", "labrys_store"];
+    let names = ["etcd", "postgres", "redis", "labrys-store", "labrys_store::"];
     // The default system has to be named somewhere.
     let is_default = |line: &str| line.starts_with("const DEFAULT_SYSTEM: ");
     let named: Vec<_> = lines

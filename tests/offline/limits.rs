@@ -49,7 +49,8 @@ fn with_value(value: &str) -> [(&'static str, String); 6] {
         (
             "p.json",
             format!(
-                r#"[{{"Input":{{"Op":1,"Key":"x","Value":{value}}},"Call":0,"Output":{{}},"Return":1}}]"#
+                r#"[{{"Input":{{"Op":1,"Key":"x","Value":{value}}},
+                    "Call":0,"Output":{{}},"Return":1}}]"#
             ),
         ),
     ]

@@ -1,7 +1,7 @@
 //! Limits on the lines of JSON with which users' programs reply.
 
-/// The deepest that arrays and objects may nest in a reply. Its values end up a few levels deeper in
-/// histories and verdicts, whose readers stop at 128.
+/// The deepest that arrays and objects may nest in a reply. Its values end up a few levels deeper
+/// in histories and verdicts, whose readers stop at 128.
 pub const MAX_NESTING: usize = 100;
 
 /// Fails if a reply nests deeper than [`MAX_NESTING`]. It need not be valid JSON. O(its length).

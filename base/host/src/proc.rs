@@ -4,8 +4,8 @@
 use procfs_core::FromRead;
 use procfs_core::process::{MountInfo, MountInfos, Stat, Status};
 
-/// The name of a thread is cut after 15 bytes, even within a character, and a path need not be UTF-8
-/// either. The parsers would reject the whole file.
+/// The name of a thread is cut after 15 bytes, even within a character, and a path need not be
+/// UTF-8 either. The parsers would reject the whole file.
 fn read<T: FromRead>(path: &str) -> Option<T> {
     let bytes = std::fs::read(path).ok()?;
     T::from_read(String::from_utf8_lossy(&bytes).as_bytes()).ok()

@@ -83,8 +83,8 @@ pub fn of_local_node(passed_names: &[String]) -> Variables {
     variables
 }
 
-/// Makes `command` inherit only what a [local node](of_local_node) does. It keeps the variables that
-/// have been set on it.
+/// Makes `command` inherit only what a [local node](of_local_node) does. It keeps the variables
+/// that have been set on it.
 pub fn restrict_like_node(command: &mut Command, passed_names: &[String]) {
     let own: Vec<_> = command
         .get_envs()

@@ -133,7 +133,8 @@ impl Filter {
             }
             State::Searching(text) => {
                 let start = self.taken - text.len() as u64;
-                // In a long line, a block as long as the line avoids searching that again and again.
+                // In a long line, a block as long as the line avoids searching that again and
+                // again.
                 let length = input.len().min(BLOCK_BYTES.max(text.len()));
                 text.extend(&input[..length]);
                 if !self.patterns.is_match(text) {

@@ -106,8 +106,8 @@ fn not_distinctive(name: &str) -> String {
 }
 
 /// Marks the value of the option `name` as secret, because it is used as a password. Nobody has
-/// declared it, so any value is accepted, and one that may be ordinary text is removed only where it
-/// follows `name=`.
+/// declared it, so any value is accepted, and one that may be ordinary text is removed only where
+/// it follows `name=`.
 pub fn register_password(name: &str, value: &str) {
     registry().insert_password(name, value);
 }

@@ -6,12 +6,15 @@
 //! Histories and the reference store have their own: `history/src/migration.rs` and
 //! `store/server/`. `CONTRIBUTING.md` says how to change a format.
 
+mod files;
 pub mod migrations;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 use thiserror::Error;
+
+pub use self::files::{read, read_at_most};
 
 /// The version of a file that states none. The commits 554f3b77 and 420238a0 wrote it.
 pub const FIRST_VERSION: u32 = 1;

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use labrys_history::{Draft, Event, EventKind, History, Process, Value};
 use rustc_hash::FxHashMap;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::violation::ViolationId;
@@ -35,9 +36,7 @@ pub const IDLE_MS: &str = "idle_ms";
 /// In a history it is an event of the process `observer` and the kind `info`. The event's `f` is
 /// the variant's name, and its value has the variant's fields, both in kebab case:
 /// `"f": "leader", "value": {"node": "n1", "term": 5}`.
-#[derive(
-    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema,
-)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "f", content = "value", rename_all = "kebab-case", rename_all_fields = "kebab-case")]
 #[allow(missing_docs, reason = "the variants document their fields")]
 pub enum Observation {
@@ -173,7 +172,7 @@ pub enum Observation {
 
 /// When a command ran.
 #[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema,
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum CommandPhase {
@@ -193,9 +192,7 @@ pub enum CommandPhase {
 }
 
 /// Why a command has not passed. The texts complete a sentence that begins with the command's name.
-#[derive(
-    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema,
-)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum CommandProblem {
     /// It was cut off, has tested nothing, or has left results that could not be decided.
@@ -205,9 +202,7 @@ pub enum CommandProblem {
 }
 
 /// One way in which a command has failed.
-#[derive(
-    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema,
-)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum CommandFailure {
     /// It exited with an error that no failed test explains.
@@ -254,7 +249,7 @@ impl CommandFailure {
 
 /// What has become of an assertion. Over a run, the greatest counts.
 #[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema,
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum AssertionOutcome {
@@ -270,16 +265,7 @@ pub enum AssertionOutcome {
 
 /// What a run is meant to test. [`crate::coverage`] compares the history with it.
 #[derive(
-    Clone,
-    Debug,
-    Default,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Serialize,
-    Deserialize,
-    schemars::JsonSchema,
+    Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "kebab-case")]
 pub struct Planned {
@@ -299,16 +285,7 @@ pub struct Planned {
 /// A fault of a list, or a kind of fault such as `kill:leader`. It is covered if one of its faults
 /// takes effect.
 #[derive(
-    Clone,
-    Debug,
-    Default,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Serialize,
-    Deserialize,
-    schemars::JsonSchema,
+    Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "kebab-case")]
 pub struct RequestedFaults {

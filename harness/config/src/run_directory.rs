@@ -11,9 +11,10 @@ use std::time::SystemTime;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use labrys_checker::CheckSpec;
-use labrys_checker::verdict::Verdict;
+use labrys_checker::verdict::{UnknownKind, Verdict};
 use labrys_checker::violation::ViolationId;
-use labrys_history::{History, ReadOptions, read_history};
+use labrys_history::{History, ReadError, ReadOptions, read_history};
+use labrys_import::memory::memory_budget_bytes;
 use labrys_import::{StoredRun, Writer};
 use labrys_seed::Seed;
 use labrys_stored::Format;
@@ -315,13 +316,21 @@ impl RunDirectory {
 
     /// Reads `history.jsonl`.
     pub fn read_history(&self) -> Result<History> {
-        Ok(read_history(self.history(), &ReadOptions::default())?.history)
+        let memory_limit_bytes = Some(memory_budget_bytes());
+        let options = ReadOptions { memory_limit_bytes, ..ReadOptions::default() };
+        match read_history(self.history(), &options) {
+            Err(error @ ReadError::TooLarge { .. }) => {
+                Err(labrys_import::Error::Undecided(UnknownKind::Limit, error.to_string()).into())
+            }
+            read => Ok(read?.history),
+        }
     }
 
     /// Reads `verdict.json`, which is missing if the run was killed before its check.
     pub fn read_verdict(&self) -> Result<Verdict> {
         let path = self.verdict();
-        let read = || -> Result<Verdict> { Ok(Format::Verdict.read(&fs::read(&path)?)?) };
+        let read =
+            || -> Result<Verdict> { Ok(Format::Verdict.read(&labrys_stored::read(&path)?)?) };
         read().with_context(|| path.display().to_string())
     }
 }

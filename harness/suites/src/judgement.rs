@@ -241,7 +241,9 @@ impl Circumstances<'_> {
         let is_own = !checkers.is_empty();
         let options =
             ReadOptions { keep_fields: is_own, literal: is_own, ..ReadOptions::default() };
-        let history = read_history(history, &options)?.history;
+        let memory_limit_bytes = Some(labrys_import::memory::memory_budget_bytes());
+        let history =
+            read_history(history, &ReadOptions { memory_limit_bytes, ..options.clone() })?.history;
         let consistency = &self.config.consistency;
         let spec = CheckSpec {
             model: (!name.is_empty()).then_some(name),

@@ -465,12 +465,13 @@ impl LocalHost {
 /// Appends the content of `file`, if it has any, to `archive` as whole lines, and empties `file`.
 /// Renaming would not do, because `file` may be mounted in a container.
 fn move_content(file: &Path, archive: &Path) -> io::Result<()> {
-    let mut content = std::fs::read(file).unwrap_or_default();
-    if content.is_empty() {
+    let Ok(mut content) = File::open(file) else { return Ok(()) };
+    if content.metadata()?.len() == 0 {
         return Ok(());
     }
-    content.push(b'\n');
-    OpenOptions::new().create(true).append(true).open(archive)?.write_all(&content)?;
+    let mut archive = OpenOptions::new().create(true).append(true).open(archive)?;
+    io::copy(&mut content, &mut archive)?;
+    archive.write_all(b"\n")?;
     std::fs::write(file, "")
 }
 

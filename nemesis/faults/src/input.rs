@@ -1,10 +1,10 @@
 //! Reads the files that configure a run, within limits of size and nesting. They are here because
 //! the list of faults is the lowest layer that has such a file.
 
-use std::fs::File;
-use std::io::{self, ErrorKind, Read as _};
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use labrys_stored::read_at_most;
 use toml::de::{DeTable, DeValue};
 
 /// The largest TOML file. A listed fault takes about 200 bytes, and nothing else comes near.
@@ -15,22 +15,6 @@ pub const MAX_TOML_DEPTH: usize = 32;
 
 /// The parser's own message quotes the whole line, which helps only if that is short.
 const MAX_QUOTED_BYTES: usize = 2_000;
-
-/// Reads a file, a pipe or a device.
-///
-/// # Errors
-/// It is unreadable, or has more than `max_bytes`, which are whole MiB.
-pub fn read_at_most(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
-    let mut content = Vec::new();
-    File::open(path)?.take(max_bytes + 1).read_to_end(&mut content)?;
-    if content.len() as u64 > max_bytes {
-        let mebibytes = max_bytes >> 20;
-        return Err(invalid(format!(
-            "it is larger than the limit of {mebibytes} MiB. Is it the right file?"
-        )));
-    }
-    Ok(content)
-}
 
 /// Reads the text of a TOML file that is safe to deserialize.
 ///

@@ -13,10 +13,10 @@
 //! system down again until power is restored.
 //!
 //! A real ext4 loses less data than POSIX allows: it may have written back data by itself, and
-//! a sync that commits the journal makes all directory changes durable. Two features that hide missing
-//! syncs are disabled: `auto_da_alloc` and the five-second commit. Data that has reached the loop
-//! device is durable. Torn or reordered sectors, corruption, I/O errors, latency and a full disk
-//! are not supported.
+//! a sync that commits the journal makes all directory changes durable. Two features that hide
+//! missing syncs are disabled: `auto_da_alloc` and the five-second commit. Data that has reached
+//! the loop device is durable. Torn or reordered sectors, corruption, I/O errors, latency and a
+//! full disk are not supported.
 //!
 //! Lost data is measured by comparing the names and lengths of the files at the cut with those
 //! after the journal replay. File contents are not compared, because reading them would give syncs

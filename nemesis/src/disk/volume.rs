@@ -283,9 +283,9 @@ impl Volume {
     /// Returns how far a sync is certain to commit the journal.
     ///
     /// ext4 waits only for the transaction that last changed the inode, and for `fdatasync` only
-    /// for the one that created it or changed its size (`i_sync_tid` and `i_datasync_tid` in Linux's
-    /// `fs/ext4/fsync.c`). That transaction may have been committed right after the change, so
-    /// nothing later is certain. An overwrite does not count, because the time of modification
+    /// for the one that created it or changed its size (`i_sync_tid` and `i_datasync_tid` in
+    /// Linux's `fs/ext4/fsync.c`). That transaction may have been committed right after the change,
+    /// so nothing later is certain. An overwrite does not count, because the time of modification
     /// changes only once in a clock tick.
     fn needed_commit(&self, scope: &Scope) -> Position {
         let for_data = |ino: Ino, range: &Range<u64>| {

@@ -16,7 +16,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io::{Read, Seek, SeekFrom, Write};
+use std::io::{Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
@@ -182,14 +182,13 @@ impl Journal {
 
     fn open_file(path: &Path, create: bool) -> Result<(Journal, JournalState), JournalError> {
         let failed = |source| JournalError::File { path: path.to_owned(), source };
-        let mut file =
+        let file =
             OpenOptions::new().read(true).write(true).create(create).open(path).map_err(failed)?;
         file.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => JournalError::InUse { path: path.to_owned() },
             TryLockError::Error(source) => failed(source),
         })?;
-        let mut content = Vec::new();
-        file.read_to_end(&mut content).map_err(failed)?;
+        let content = labrys_stored::read(path).map_err(failed)?;
         let state = parse(path, &content)?;
         Ok((
             Journal { path: path.to_owned(), file, end_bytes: lines::whole_bytes(&content) as u64 },
@@ -241,7 +240,7 @@ impl Drop for Journal {
 /// # Errors
 /// The file is unreadable or corrupt.
 pub fn read_journal(path: &Path) -> Result<JournalState, JournalError> {
-    let content = std::fs::read(path)
+    let content = labrys_stored::read(path)
         .map_err(|source| JournalError::File { path: path.to_owned(), source })?;
     parse(path, &content)
 }

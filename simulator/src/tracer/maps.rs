@@ -1,6 +1,7 @@
 //! [`Mapping`]: a line of `/proc/PID/maps` (proc_pid_maps(5)).
 //!
-//! The parser of `procfs_core` 0.18 panics on a path such as `/SYSV.so`, which a program can choose.
+//! The parser of `procfs_core` 0.18 panics on a path such as `/SYSV.so`, which a program can
+//! choose.
 
 use std::ops::Range;
 

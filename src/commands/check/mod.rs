@@ -219,7 +219,8 @@ struct Session<'a, 'p> {
 }
 
 impl Session<'_, '_> {
-    /// Does the `work` of a step within the memory limit. `name` begins the message if it needs more.
+    /// Does the `work` of a step within the memory limit. `name` begins the message if it needs
+    /// more.
     fn confined<T>(
         &self,
         step: Step,
@@ -228,8 +229,10 @@ impl Session<'_, '_> {
     ) -> anyhow::Result<T> {
         if self.progress.exceeded == Some(step) {
             let limit_mib = memory_limit_bytes(&self.arguments.spec(CheckSpec::default())) >> 20;
+            let or = if step == Step::Comparing { ", or add --files separate" } else { "" };
             let message = format!(
-                "{name} needs more than the memory limit of {limit_mib} MiB. Raise --memory-limit"
+                "{name} needs more than the memory limit of {limit_mib} MiB. Raise \
+                 --memory-limit{or}"
             );
             return Err(labrys_import::Error::Undecided(UnknownKind::Limit, message).into());
         }
@@ -238,7 +241,8 @@ impl Session<'_, '_> {
         confine(self.limit_bytes, || progress.restart(step, suites, temporary), work)
     }
 
-    /// Checks a history, or each of its parts, and prints the result: in one line unless it is alone.
+    /// Checks a history, or each of its parts, and prints the result: in one line unless it is
+    /// alone.
     fn check_and_show(&mut self, position: usize, found: &Found, is_alone: bool) {
         let step = Step::Checking(position, found.part());
         if self.progress.has_finished(step) {
@@ -261,7 +265,8 @@ impl Session<'_, '_> {
         let checked = match checked {
             Ok(Content::Checked(checked)) => Ok(*checked),
             Ok(Content::Parts(parts)) => {
-                return parts.iter().for_each(|part| self.check_and_show(position, part, false));
+                parts.iter().for_each(|part| self.check_and_show(position, part, false));
+                return self.progress.divided.push(step);
             }
             Err(error) => Err(Failure::of(error)),
         };
@@ -278,7 +283,8 @@ impl Session<'_, '_> {
                 show(&mut finished, found, &checked, is_alone, self.arguments, self.pipeline);
             finished.row.verdict = Some(checked.verdict);
             if is_alone {
-                // Freeing millions of small allocations takes long, and no later history needs them.
+                // Freeing millions of small allocations takes long, and no later history needs
+                // them.
                 std::mem::forget(checked.read);
             }
             after_writing(shown, Ok(finished.code))

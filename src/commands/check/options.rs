@@ -334,7 +334,12 @@ fn initial(text: &str) -> anyhow::Result<String> {
             _ => text.to_owned(),
         });
     };
-    let text = std::fs::read_to_string(file).map_err(|error| anyhow::anyhow!("{file}: {error}"))?;
+    /// A million keys with their values take about a third of this.
+    const MAX_BYTES: u64 = 64 << 20;
+    let read = || -> anyhow::Result<String> {
+        Ok(String::from_utf8(labrys_stored::read_at_most(file.as_ref(), MAX_BYTES)?)?)
+    };
+    let text = read().map_err(|error| anyhow::anyhow!("{file}: {error}"))?;
     let value = json(&text).ok().or_else(|| read_value(text.trim()).ok());
     Ok(value.with_context(|| format!("{file} has neither a JSON nor an EDN value"))?.to_string())
 }

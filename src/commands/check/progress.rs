@@ -43,6 +43,8 @@ pub struct Finished {
 #[derive(Default, Serialize, Deserialize)]
 pub struct Progress {
     pub finished: Vec<Finished>,
+    /// The histories whose parts have all finished. A pipe cannot be read again to find them.
+    pub divided: Vec<Step>,
     /// The step at which the process before this one has exceeded the limit.
     #[serde(skip)]
     pub exceeded: Option<Step>,
@@ -60,7 +62,7 @@ impl Progress {
     }
 
     pub fn has_finished(&self, step: Step) -> bool {
-        self.finished.iter().any(|finished| finished.step == step)
+        self.divided.contains(&step) || self.finished.iter().any(|finished| finished.step == step)
     }
 
     /// Replaces this process, in which `step` has exceeded the limit. No destructor runs, so it

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use labrys_checker::verdict::Validity;
+use labrys_sanitize::shell;
 use serde::Serialize;
 
 use crate::jobs;
@@ -25,7 +26,7 @@ pub(crate) struct Run {
 pub(crate) fn commands(options: &CheckOptions) -> anyhow::Result<Vec<String>> {
     let mut commands = options.against.clone();
     if !commands.is_empty() {
-        let labrys = quoted(
+        let labrys = shell::path(
             &std::env::current_exe().context("finding this program")?.with_file_name("labrys"),
         );
         let limit_ms = options.time_limit().as_millis();
@@ -53,7 +54,7 @@ pub(crate) fn run(options: &CheckOptions, row: &Row, before: &[Run]) -> anyhow::
             without_verdict("skipped".to_owned())
         } else {
             let command =
-                command.replace("{model}", row.kind.model()).replace("{}", &quoted(&file));
+                command.replace("{model}", row.kind.model()).replace("{}", &shell::path(&file));
             let job = Job::Run { command, memory_limit_bytes: options.memory_limit_bytes() };
             jobs::execute(&job, options.time_limit())?
                 .unwrap_or_else(|ended| without_verdict(ended.to_string()))
@@ -62,22 +63,4 @@ pub(crate) fn run(options: &CheckOptions, row: &Row, before: &[Run]) -> anyhow::
         runs.push(Run { ran, ratio });
     }
     Ok(runs)
-}
-
-/// Quotes a path for the shell.
-pub(crate) fn quoted(path: &Path) -> String {
-    let text = path.display().to_string();
-    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
-    if is_plain { text } else { format!("'{}'", text.replace('\'', "'\\''")) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_path_is_one_word_for_the_shell() {
-        assert_eq!(quoted(Path::new("/tmp/a-b.c_d")), "/tmp/a-b.c_d");
-        assert_eq!(quoted(Path::new("/tmp/it's here")), r"'/tmp/it'\''s here'");
-    }
 }

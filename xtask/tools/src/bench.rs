@@ -60,7 +60,7 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
             let only = options
                 .only
                 .iter()
-                .map(|filter| format!(" --only {}", shlex::try_quote(filter).unwrap_or_default()));
+                .map(|filter| format!(" --only {}", labrys_sanitize::shell::word(filter)));
             write(
                 &format!("check{}", only.collect::<String>()),
                 &format!("```text\n{}```\n", report.table),

@@ -31,7 +31,8 @@ pub(crate) fn apply(format: Format, version: u32, json: &mut Json) {
             Format::Run | Format::Journal => {}
         }
     }
-    // A verdict or a result that is written again is of the current version. A run stays what it is.
+    // A verdict or a result that is written again is of the current version. A run stays what it
+    // is.
     if format != Format::Run
         && let Some(schema) = json.get_mut("schema")
     {

@@ -173,8 +173,8 @@ impl Histories {
         self.extracted.iter().map(|directory| directory.path().to_owned()).collect()
     }
 
-    /// Returns the directory with the contents of `archive`. If it is too large, adds it as a history
-    /// that cannot be checked, so that the others still are.
+    /// Returns the directory with the contents of `archive`. If it is too large, adds it as a
+    /// history that cannot be checked, so that the others still are.
     fn extract(&mut self, archive: &File) -> anyhow::Result<Option<File>> {
         let directory = archive::extract(archive, self.limit_bytes)
             .with_context(|| format!("unpacking {}", archive.name.display()))?;
@@ -364,6 +364,9 @@ impl Histories {
         }
         let input = match Input::load(std::slice::from_ref(file), &options) {
             Ok(input) => input,
+            // Unless it is a log, it may hide a violation, so its check must say that it is too
+            // large.
+            Err(ReadError::TooLarge { .. }) => return !has_extension(&file.name, &LOGS),
             Err(error) => return matches!(error, ReadError::NewerVersion { .. }),
         };
         let is_function =

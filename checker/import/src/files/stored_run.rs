@@ -76,7 +76,7 @@ impl StoredRun {
         if !path.is_file() {
             return Ok(Writer::first());
         }
-        let read = || -> Result<Writer> { Ok(Format::Run.read(&std::fs::read(&path)?)?) };
+        let read = || -> Result<Writer> { Ok(Format::Run.read(&labrys_stored::read(&path)?)?) };
         read().with_context(|| path.display().to_string())
     }
 
@@ -97,7 +97,8 @@ impl StoredRun {
              elsewhere to check it by itself",
             path.display()
         );
-        let read = || -> Result<CheckSpec> { Ok(serde_json::from_slice(&std::fs::read(&path)?)?) };
+        let read =
+            || -> Result<CheckSpec> { Ok(serde_json::from_slice(&labrys_stored::read(&path)?)?) };
         read().with_context(|| path.display().to_string())
     }
 }

@@ -127,8 +127,8 @@ impl Readings<'_> {
     }
 
     /// Fails if a violation rests on failures that may have taken effect after all, or on results
-    /// that may be outcomes. If a violation remains without them, it replaces the first, whose proof
-    /// may blame one of them.
+    /// that may be outcomes. If a violation remains without them, it replaces the first, whose
+    /// proof may blame one of them.
     fn refuse_doubtful_outcomes(&mut self, spec: CheckSpec) -> Result<(), CheckError> {
         if !self.verdicts.iter().any(violates_model) {
             return Ok(());

@@ -14,7 +14,8 @@ const MAX_TEXT_CHARS: usize = 500;
 /// the violations, a new one if there is any, and it never passes a gate.
 pub(super) fn excerpt(whole: &RunResult, run: &QueuedRun) -> RunResult {
     const REASON: &str = "the worker's result was too large for a message, and only its beginning \
-        has arrived. Raise `max_payload` of the NATS server, or run this campaign without the queue";
+        has arrived. Raise `max_payload` of the NATS server, or run this campaign without the \
+        queue";
     let cut = |text: &str| text.chars().take(MAX_TEXT_CHARS).collect::<String>();
     let is_waived =
         |violation: &&Violation| covering(&run.known, &run.campaign, &violation.id).is_some();

@@ -69,7 +69,7 @@ impl Results {
     pub fn read(directory: &Path) -> anyhow::Result<Results> {
         let path = directory.join(FILE);
         let in_file = || path.display().to_string();
-        let text = crate::ledger::read_results(&path).with_context(in_file)?;
+        let text = labrys_stored::read(&path).with_context(in_file)?;
         let mut results: Results = Format::Gate.read(&text).with_context(in_file)?;
         ensure!(
             results.shard_count <= MAX_SHARDS,

@@ -12,6 +12,7 @@ use labrys_checker::violation::ViolationId;
 use labrys_config::ConfigError;
 use labrys_config::files::{parse_toml, read_input};
 use labrys_run::recorded::result::{ANOTHER_ATTEMPT, SWEEP};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use toml::value::{Date, Datetime};
 
@@ -21,7 +22,7 @@ pub const WHOLE_RESULT: &str = "whole-result";
 /// The waivers, by [`signature`].
 pub type Waivers = BTreeMap<String, Waiver>;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "RawWaiver")]
 #[schemars(!try_from)]
 pub struct Waiver {
@@ -80,7 +81,8 @@ pub fn covering<'a>(
 }
 
 /// Returns the waiver that names the failed test of this `signature` in the former way, which ended
-/// with `KIND@PLACE`. The place is no longer known, so only the user can say that it is the same bug.
+/// with `KIND@PLACE`. The place is no longer known, so only the user can say that it is the same
+/// bug.
 pub fn formerly_named<'a>(waivers: &'a Waivers, signature: &str) -> Option<&'a str> {
     const LATE: &str = "/after-recovery";
     let (test, _) = signature.trim_end_matches(LATE).rsplit_once('/')?;
@@ -117,7 +119,7 @@ pub fn read(path: &Path, is_required: bool) -> Result<Waivers, ConfigError> {
 
 /// A day in UTC: a date in TOML (`2026-11-21`), a string in JSON.
 #[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema,
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(try_from = "DateOrText", into = "String")]
 #[schemars(with = "String")]

@@ -19,8 +19,8 @@ use labrys_seed::Seed;
 use labrys_stored::{FIRST_VERSION, Format};
 use serde::{Deserialize, Serialize};
 
+use super::Subject;
 use super::salvage::Attempt;
-use super::{Subject, read_results};
 
 #[derive(Clone, Debug, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "kebab-case")]
@@ -99,7 +99,7 @@ impl LedgerFile {
             Err(TryLockError::WouldBlock) => None,
             // Some file systems have no locks.
             Ok(()) | Err(TryLockError::Error(_)) => {
-                content = read_results(&path).map_err(|error| refusal(&path, &error))?;
+                content = labrys_stored::read(&path).map_err(|error| refusal(&path, &error))?;
                 Some(file)
             }
         };
@@ -184,9 +184,9 @@ fn refuse_other_series(out: &Path, prefix: &str) -> Result<()> {
             && !is_finished(&entry.path())?
         {
             bail!(usage(anyhow!(
-                "--resume: the interrupted command had other options, hosts or programs. Repeat \
-                 it as it was. To start again, remove {}, and clean its hosts with `labrys heal \
-                 RUN_DIR`",
+                "--resume: the interrupted command had other options, hosts or programs, such as \
+                 another labrys-store. Repeat it as it was. To start again, remove {}, and \
+                 clean its hosts with `labrys heal RUN_DIR`",
                 entry.path().display()
             )));
         }
@@ -195,7 +195,7 @@ fn refuse_other_series(out: &Path, prefix: &str) -> Result<()> {
 }
 
 fn is_finished(file: &Path) -> Result<bool> {
-    match parse(&read_results(file).unwrap_or_default()) {
+    match parse(&labrys_stored::read(file).unwrap_or_default()) {
         Ok((entries, _)) => Ok(matches!(entries.last(), Some(Entry::Finished))),
         Err(newer @ labrys_stored::Error::Newer { .. }) => Err(refusal(file, &newer)),
         Err(labrys_stored::Error::Malformed(_)) => Ok(false),

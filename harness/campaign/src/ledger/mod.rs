@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use labrys_checker::verdict::Validity;
 use labrys_config::files::{from_here, write_file};
 use labrys_config::inventory::{Obstacle, Unavailable};
@@ -47,16 +47,6 @@ const MAX_LOSSES_PER_SEED: usize = 5;
 
 /// Free local disk space that is required to start a remote run. A history takes a few megabytes.
 const MIN_FREE_MIB: u64 = 16;
-
-/// Maximum size of a file with the results of a series or a gate: about a million runs.
-const MAX_RESULTS_BYTES: u64 = 512 << 20;
-
-/// Reads a file with the results of a series or a gate. It may come from another machine.
-pub(crate) fn read_results(file: &Path) -> Result<Vec<u8>> {
-    // Opening a named pipe would block.
-    ensure!(file.metadata()?.is_file(), "it is not a regular file");
-    Ok(labrys_faults::input::read_at_most(file, MAX_RESULTS_BYTES)?)
-}
 
 /// Identifies the series or gate that a [`Ledger`] records.
 pub struct Subject<'a> {

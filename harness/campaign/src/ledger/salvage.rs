@@ -96,14 +96,15 @@ impl Attempt {
             let crashes = logs_of_crashes(&files, recorded.count());
             // A node need not have written each file.
             let what = first_reported_violation(&system, node, crashes, |name| {
-                fs::read(files.join(name)).unwrap_or_default()
+                labrys_stored::read(&files.join(name)).unwrap_or_default()
             })?;
             Some(format!("{node} says: {what}"))
         });
         let mut of_clients =
             fs::read_dir(run.internal().join(CLIENT_ASSERTIONS)).into_iter().flatten().flatten();
         let reason = of_nodes.or_else(|| {
-            of_clients.find_map(|file| first_failed_assertion(&fs::read(file.path()).ok()?))
+            of_clients
+                .find_map(|file| first_failed_assertion(&labrys_stored::read(&file.path()).ok()?))
         })?;
         Some(RunResult { reason, ..self.check(options).ok().filter(|result| result.is_unknown())? })
     }

@@ -17,10 +17,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::{
-    AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, LOCATION, PROXY_AUTHORIZATION,
-    TRANSFER_ENCODING,
-};
+use hyper::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE, HOST, LOCATION, TRANSFER_ENCODING};
 use hyper::http::response::Parts;
 use hyper::{HeaderMap, Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
@@ -159,10 +156,11 @@ impl RegisterProtocol for Http {
     }
 
     fn has_credentials(&self) -> bool {
-        let credentials = [AUTHORIZATION, PROXY_AUTHORIZATION, COOKIE];
-        self.headers
-            .keys()
-            .any(|name| credentials.iter().any(|known| name.eq_ignore_ascii_case(known.as_str())))
+        // Any other header may be a token, as `X-Vault-Token` is.
+        let is_plain = |name: &str| {
+            [ACCEPT, CONTENT_TYPE].iter().any(|it| name.eq_ignore_ascii_case(it.as_str()))
+        };
+        !self.headers.keys().all(|name| is_plain(name))
     }
 }
 

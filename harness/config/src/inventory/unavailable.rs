@@ -1,10 +1,11 @@
 //! Transient errors of remote machines.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Why machines cannot be used at the moment.
 #[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema,
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum Obstacle {

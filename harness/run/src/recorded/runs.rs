@@ -31,7 +31,8 @@ use crate::recorded::violations;
 
 /// The summary of a run, relative to its directory.
 pub const SUMMARY: &str = "report/summary.json";
-/// The file in a run's directory that says that it was cut short, and that its series has repeated it.
+/// The file in a run's directory that says that it was cut short, and that its series has repeated
+/// it.
 pub const REPLACED: &str = "internal/replaced";
 /// The file that lists the runs without a directory.
 pub const LIST: &str = "runs.json";
@@ -90,8 +91,8 @@ impl<'a> RecordedRun<'a> {
         write_report(self.config, self.directory, &self.inputs()).map(drop)
     }
 
-    /// Writes its report. An error must not hide a violation, so an invalid run is then left without
-    /// a report, which its summary says.
+    /// Writes its report. An error must not hide a violation, so an invalid run is then left
+    /// without a report, which its summary says.
     fn write_report_if_possible(&self) -> Result<()> {
         match self.write_report() {
             Err(_) if self.verdict.validity == Validity::Invalid => {
@@ -347,7 +348,7 @@ pub fn read_optional<T: DeserializeOwned>(file: &Path) -> Result<Option<T>> {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             metadata => ensure!(metadata?.is_file(), "it is not a regular file"),
         }
-        Ok(Some(serde_json::from_slice(&fs::read(file)?)?))
+        Ok(Some(serde_json::from_slice(&labrys_stored::read(file)?)?))
     };
     read().map_err(|error| {
         usage(anyhow!(
@@ -371,7 +372,7 @@ pub fn read_verdict(run: &RunDirectory) -> Option<Verdict> {
 /// Reads a file, unless it is a link or a special file.
 pub fn read_text(file: &Path) -> Option<String> {
     fs::symlink_metadata(file).ok().filter(fs::Metadata::is_file)?;
-    fs::read_to_string(file).ok()
+    String::from_utf8(labrys_stored::read(file).ok()?).ok()
 }
 
 /// Returns the summary of the run in `path`, or `None` if it is not a run directory.

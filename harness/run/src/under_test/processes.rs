@@ -5,6 +5,7 @@
 mod long_logs;
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -14,6 +15,7 @@ use anyhow::Result;
 use labrys_catalog::description::{Exits, RestartPolicy, oracles};
 use labrys_checker::invariants::report_position;
 use labrys_checker::observer::Observation;
+use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
 use labrys_nemesis::{
     DiskError, MemoryLimitRecord, errors_file, may_have_run_out_of_memory, memory_limits_file,
@@ -56,12 +58,31 @@ pub struct Processes {
     pub long_logs: LongLogs,
 }
 
+/// The most that is read of a file of assertions. An SDK writes a few lines for each assertion.
+pub const MAX_ASSERTION_BYTES: u64 = 64 << 20;
+
+/// Returns the outcomes of the assertions in what `writer` has written, and a doubt if that is more
+/// than the limit.
+pub fn assertions_in(writer: &str, written: &[u8]) -> Vec<Observation> {
+    let mut found = oracles::assertions(writer, &String::from_utf8_lossy(written));
+    if written.len() as u64 > MAX_ASSERTION_BYTES {
+        let reason = format!(
+            "{writer} has written more than {} MiB of assertions, and the rest is not read. Report \
+             each assertion only when its outcome is new",
+            MAX_ASSERTION_BYTES >> 20
+        );
+        let unknown = Validity::Unknown(UnknownKind::Limit);
+        found.push(Observation::check_result("complete-assertions", unknown, &reason));
+    }
+    found
+}
+
 /// Log lines shown in an error message: about one screen.
 const SHOWN_LINES: usize = 20;
 
 /// A common reason why a program that starts in the user's shell does not start as a node.
-const MISSING_VARIABLE_HINT: &str = "If it needs a variable of your environment, see that it is set, \
-    and name it in the description: pass-environment = [\"NAME\"]\n";
+const MISSING_VARIABLE_HINT: &str = "If it needs a variable of your environment, see that it is \
+    set, and name it in the description: pass-environment = [\"NAME\"]\n";
 
 /// Log lines recorded in the history. Many are needed, because a register dump and a stack trace
 /// may follow the line that gives the cause of a crash.
@@ -307,18 +328,27 @@ impl Processes {
 
     /// Returns the outcomes of the assertions that the node's processes have written.
     pub fn assertions(&self, node: usize) -> Result<Vec<Observation>> {
-        Ok(oracles::assertions(self.nodes[node].host.name(), &self.sdk_output(node)?))
+        Ok(assertions_in(self.nodes[node].host.name(), &self.sdk_bytes(node)?))
     }
 
-    /// Returns all that the node's processes have written through an Antithesis SDK, or in place of
+    /// Returns what the node's processes have written through an Antithesis SDK, or in place of
     /// one.
     pub fn sdk_output(&self, node: usize) -> Result<String> {
+        Ok(String::from_utf8_lossy(&self.sdk_bytes(node)?).into_owned())
+    }
+
+    /// Returns a little more than [`MAX_ASSERTION_BYTES`] of each file at most.
+    fn sdk_bytes(&self, node: usize) -> Result<Vec<u8>> {
         let NodeProcess { host, directory, .. } = &self.nodes[node];
-        let files = [oracles::ASSERTIONS_ARCHIVE].into_iter().chain(oracles::ASSERTION_FILES);
-        let parts = files
-            .map(|name| read_if_present(host.as_ref(), &directory.join(name)))
-            .collect::<Result<Vec<_>, _>>()?;
-        Ok(String::from_utf8_lossy(&parts.join(&b'\n')).into_owned())
+        let mut all = Vec::new();
+        for name in [oracles::ASSERTIONS_ARCHIVE].into_iter().chain(oracles::ASSERTION_FILES) {
+            match host.read_part(&directory.join(name), 0, MAX_ASSERTION_BYTES + 1) {
+                Err(HostError::File { source, .. }) if source.kind() == ErrorKind::NotFound => {}
+                part => all.extend(part?),
+            }
+            all.push(b'\n');
+        }
+        Ok(all)
     }
 
     /// Returns the byte ranges of the node's log that were written by daemons that crashed.

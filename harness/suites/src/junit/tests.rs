@@ -109,7 +109,8 @@ fn subtests_and_reruns_of_real_runners_are_no_early_end() {
             "paid twice",
             &[
                 "shop::b_pays/test failure with exit code 101-thread-b-pays-panicked-at-src-lib-rs",
-                "shop::c_flaky/test failure with exit code 101-thread-c-flaky-panicked-at-src-lib-rs",
+                "shop::c_flaky/test failure with exit code 101-thread-c-flaky-\
+                 panicked-at-src-lib-rs",
                 "shop::e_abort/test abort-process-aborted-with-signal-sigabrt",
             ],
         ),

@@ -233,6 +233,9 @@ impl FromStr for FaultKind {
         let in_episodes = name.strip_prefix(EPISODE);
         let (style, name) = Style::of(in_episodes.unwrap_or(name));
         let spec = specs().find(|spec| spec.name == name).ok_or_else(|| {
+            if let Some(rest) = name.strip_prefix("final-") {
+                return unknown(&format!("write `{EPISODE}{rest}` in place of `{name}`"));
+            }
             let similarity = |known: &str| strsim::jaro_winkler(name, known);
             let closest = specs()
                 .map(|spec| spec.name)

@@ -8,12 +8,12 @@ use std::fs::{File, OpenOptions};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use labrys_stored::read_at_most;
 use serde::{Deserialize, Serialize};
 
 use super::evidence::Evidence;
 use super::fault::{Fault, Nodes};
 use super::schedule::Scheduled;
-use crate::input::read_at_most;
 use crate::lines::{self, FileError};
 
 /// The largest schedule. A fault takes about 1 KiB with its evidence, so this is a day of them.

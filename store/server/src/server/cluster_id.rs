@@ -55,7 +55,8 @@ impl ClusterId {
             && !metadata.contains_key(NEWER_HEADER)
         {
             return Err(Status::unauthenticated(
-                "the node at this address has been upgraded to another format. Upgrade labrys-store",
+                "the node at this address has been upgraded to another format. Upgrade \
+                 labrys-store",
             ));
         }
         match of_caller(metadata).zip(self.get()) {

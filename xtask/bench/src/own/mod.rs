@@ -13,12 +13,12 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use labrys_checker::verdict::Validity;
+use labrys_sanitize::shell;
 use labrys_seed::Seed;
 use nix::sys::resource::{Resource, setrlimit};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use crate::against::quoted;
 use crate::jobs::{self, Ended};
 use crate::measure::WRONG_VERDICT;
 use crate::options::CheckOptions;
@@ -166,12 +166,15 @@ impl Session<'_> {
             history.iter().map(serde_json::to_string).collect::<Result<_, _>>()?;
         std::fs::write(&file, lines.join("\n") + "\n").context("writing a history")?;
         let in_go = |program: &Option<PathBuf>| match program {
-            Some(program) => {
-                self.run_go(&format!("{} {} {}", quoted(program), row.kind.model(), quoted(&file)))
-            }
+            Some(program) => self.run_go(&format!(
+                "{} {} {}",
+                shell::path(program),
+                row.kind.model(),
+                shell::path(&file)
+            )),
             None => Ok(Cell::Missing("–".to_owned())),
         };
-        let python = quoted(&Path::new(MODELS).join(row.kind.model()).with_extension("py"));
+        let python = shell::path(&Path::new(MODELS).join(row.kind.model()).with_extension("py"));
         let in_rust =
             Job::CheckOwn { kind: row.kind, file: file.clone(), limit_seconds: self.limit_seconds };
         Ok(Measurement {
@@ -179,10 +182,10 @@ impl Session<'_> {
             porcupine: in_go(&self.porcupine)?,
             rust: jobs::execute(&in_rust, self.wall_clock_limit())?.or_else(without_result)?,
             go: in_go(&self.go)?,
-            python: self.run(&format!("labrys check {} --model {python}", quoted(&file)))?,
+            python: self.run(&format!("labrys check {} --model {python}", shell::path(&file)))?,
             built_in: match row.kind.initial_value() {
                 Some(initial) => {
-                    self.run(&format!("labrys check {} --initial '{initial}'", quoted(&file)))?
+                    self.run(&format!("labrys check {} --initial '{initial}'", shell::path(&file)))?
                 }
                 None => Cell::Missing("–".to_owned()),
             },
@@ -192,7 +195,7 @@ impl Session<'_> {
     /// Runs a program that prints the time of its check, without that for reading the file.
     fn run_go(&self, command: &str) -> anyhow::Result<Cell> {
         let output = self.directory.join("seconds");
-        let mut cell = self.run(&format!("{command} > {}", quoted(&output)))?;
+        let mut cell = self.run(&format!("{command} > {}", shell::path(&output)))?;
         if let Cell::Decided { cpu_seconds, .. } = &mut cell {
             *cpu_seconds = std::fs::read_to_string(output)?
                 .trim()
@@ -206,8 +209,8 @@ impl Session<'_> {
     /// the path.
     fn run(&self, command: &str) -> anyhow::Result<Cell> {
         let programs = std::env::current_exe().context("finding this program")?.with_file_name("");
-        let programs = quoted(&programs);
-        let directory = quoted(self.directory);
+        let programs = shell::path(&programs);
+        let directory = shell::path(self.directory);
         let command = format!(
             "cd {directory} && ulimit -t {} && PATH={programs}:$PATH {command}",
             self.limit_seconds

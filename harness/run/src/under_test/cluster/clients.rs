@@ -13,6 +13,7 @@ use labrys_catalog::system::System;
 use labrys_checker::observer::Observation;
 use labrys_config::invalid;
 use labrys_programs::PYTHON_PACKAGE;
+use labrys_sanitize::output::read_part;
 use labrys_testbed::process::lock;
 use labrys_workloads::clients::program::{ProgramCommand, Programs};
 use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
@@ -21,6 +22,7 @@ use tokio::task::JoinSet;
 
 use super::commands::search_path;
 use super::{Cluster, Readiness};
+use crate::under_test::processes::{MAX_ASSERTION_BYTES, assertions_in};
 
 impl Cluster {
     /// Returns whether the clients lack a function although the description's `lacks` does not say
@@ -86,10 +88,8 @@ impl Cluster {
         }
         let mut found = Vec::new();
         for file in files {
-            found.extend(oracles::assertions(
-                "a client",
-                &String::from_utf8_lossy(&std::fs::read(file)?),
-            ));
+            let written = read_part(&std::fs::File::open(file)?, 0, MAX_ASSERTION_BYTES + 1)?;
+            found.extend(assertions_in("a client", &written));
         }
         Ok(found)
     }

@@ -8,13 +8,18 @@ use std::time::Duration;
 use anyhow::Result;
 use labrys_catalog::description::oracles::Circumstances;
 use labrys_checker::observer::Observation;
+use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_host::{Host, HostError, ProcessIdentity};
+use labrys_sanitize::excess::{Filter, LIMIT_BYTES, has_overflowed};
 use labrys_testbed::process::lock;
 
 use super::Cluster;
 
 /// So many bytes are read a second time, to notice that a file was emptied or replaced.
 const OVERLAP_BYTES: usize = 64;
+
+/// The most that is read at once, however fast a file grows.
+const CHUNK_BYTES: u64 = 4 << 20;
 
 /// A server that empties or renames its log when it starts takes the lines of this time with it.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -28,7 +33,9 @@ pub(super) struct LogFile {
     path: PathBuf,
     /// The last bytes that were read, and the offset of the first of them.
     overlap: (u64, Vec<u8>),
+    /// Beyond the limit of a log, it has only the lines that `filter` has kept.
     gained: Vec<u8>,
+    filter: Filter,
     /// The part of `gained` that each daemon may have written.
     writers: Vec<(ProcessIdentity, Range<u64>)>,
     was_read: bool,
@@ -46,17 +53,7 @@ impl LogFile {
 
     fn follow(&mut self) -> Result<(), HostError> {
         let from = self.gained.len() as u64;
-        let (mut offset, known) = (self.overlap.0, &self.overlap.1);
-        let mut content = self.host.read_file_from(&self.path, offset)?;
-        if let Some(new) = content.strip_prefix(known.as_slice()) {
-            self.gained.extend(new);
-        } else {
-            (offset, content) = (0, self.host.read_file(&self.path)?);
-            self.gained.push(b'\n');
-            self.gained.extend(&content);
-        }
-        let skipped = content.len().saturating_sub(OVERLAP_BYTES);
-        self.overlap = (offset + skipped as u64, content.split_off(skipped));
+        while self.read_chunk()? {}
         self.was_read = true;
         let until = self.gained.len() as u64;
         if from < until {
@@ -67,6 +64,43 @@ impl LogFile {
             self.writers.extend(new.map(|daemon| (daemon, from..until)));
         }
         Ok(())
+    }
+
+    /// Reads on, and returns whether there may be more.
+    fn read_chunk(&mut self) -> Result<bool, HostError> {
+        let (offset, known) = (self.overlap.0, self.overlap.1.len());
+        let mut content = self.host.read_part(&self.path, offset, CHUNK_BYTES)?;
+        if !content.starts_with(&self.overlap.1) {
+            self.overlap = Default::default();
+            self.gain(b"\n");
+            return Ok(true);
+        }
+        self.gain(&content[known..]);
+        let is_full = content.len() as u64 == CHUNK_BYTES;
+        let skipped = content.len().saturating_sub(OVERLAP_BYTES);
+        self.overlap = (offset + skipped as u64, content.split_off(skipped));
+        Ok(is_full)
+    }
+
+    fn gain(&mut self, bytes: &[u8]) {
+        let room = (LIMIT_BYTES as usize).saturating_sub(self.gained.len());
+        let (whole, excess) = bytes.split_at(room.min(bytes.len()));
+        self.gained.extend(whole);
+        self.gained.extend(self.filter.push(excess));
+    }
+
+    /// Returns why the run cannot be valid, if lines that may be violations were dropped.
+    fn doubt(&self) -> Option<Observation> {
+        let excess = self.gained.get(LIMIT_BYTES as usize..)?;
+        let reason = format!(
+            "{} of {} has passed its limit of {} MiB, and too many later lines look like \
+             violations. Make the node log less",
+            self.name,
+            self.host.name(),
+            LIMIT_BYTES >> 20
+        );
+        let unknown = Validity::Unknown(UnknownKind::Limit);
+        has_overflowed(excess).then(|| Observation::check_result("complete-logs", unknown, &reason))
     }
 }
 
@@ -98,6 +132,8 @@ impl Cluster {
                     path: self.whole_log(node, name),
                     overlap: Default::default(),
                     gained: Vec::new(),
+                    filter: Filter::new(&self.system.description.logs.patterns())
+                        .expect("the patterns were checked"),
                     writers: Vec::new(),
                     was_read: false,
                 };
@@ -150,6 +186,9 @@ impl Cluster {
                 let name = file.path.file_name().unwrap_or_default().to_string_lossy();
                 let seen = patterns.scan(file.host.name(), log, &circumstances, |_| 0)?;
                 found.extend(seen.into_iter().map(|seen| found_in(seen, &name)));
+                if has_ended {
+                    found.extend(file.doubt());
+                }
             }
             Ok(found)
         })

@@ -284,7 +284,8 @@ mod tests {
     #[test]
     fn the_reports_of_runtimes_stay_and_source_code_goes() {
         let reports = "AssertionError\n12:00 ERROR AssertionError: two leaders\n\
-            AssertionError [ERR_ASSERTION]: no\nException in thread \"a\" java.lang.AssertionError\n\
+            AssertionError [ERR_ASSERTION]: no\n\
+            Exception in thread \"a\" java.lang.AssertionError\n\
             panic: index out of order";
         let source = "    raise AssertionError\nexcept AssertionError:\nfailure = AssertionError\n\
             class Failed(AssertionError):\nvar AssertionError = require('a');\n\t// panicked at";
