@@ -144,7 +144,7 @@ fn all_without_power(fixture: &Fixture) -> Result {
     // An idle node writes too little for a cut to count.
     for node in &fixture.config.testbed.nodes {
         (0..10).try_for_each(|_| {
-            std::fs::write(disks::mount_point(&node.directory).join("probe"), "x")
+            std::fs::write(disks::mount_point(&node.directory).join("data/probe"), "x")
         })?;
     }
     let mut client = fixture.nemesis()?;
@@ -187,7 +187,7 @@ fn disk_healed(fixture: &Fixture) -> Result {
 }
 
 fn disk_fault_after_harness_kill(fixture: &Fixture) -> Result {
-    let probe = disks::mount_point(&fixture.config.testbed.nodes[1].directory).join("probe");
+    let probe = disks::mount_point(&fixture.config.testbed.nodes[1].directory).join("data/probe");
     fixture.kill_harness_after(vec![disk_fault_on_n2(DiskFault::WritesFail)], |_| {
         same("a file can be created", std::fs::write(&probe, "x").is_ok(), false)
     })?;

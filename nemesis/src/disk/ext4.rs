@@ -27,6 +27,8 @@
 //! disappear with the namespace. The mount keeps working if this process dies. [`super::stop_disk`]
 //! removes the image.
 
+#![allow(clippy::disallowed_methods, reason = "a real file system uses this machine and its clock")]
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
@@ -342,7 +344,6 @@ fn if_exists<T>(found: io::Result<T>) -> io::Result<Option<T>> {
 }
 
 /// Runs an administrative program, which may be in an sbin directory that is not in `PATH`.
-#[allow(clippy::disallowed_methods, reason = "the disk process mounts on its own machine")]
 fn run(program: &str, arguments: &[&str]) -> io::Result<()> {
     let path = std::env::var("PATH").unwrap_or_default();
     let output = Command::new(program)

@@ -1,6 +1,5 @@
 //! Runs other checkers on the same history files, and records their time, memory and exit code.
 
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
