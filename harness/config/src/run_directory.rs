@@ -316,11 +316,13 @@ impl RunDirectory {
 
     /// Reads `history.jsonl`.
     pub fn read_history(&self) -> Result<History> {
-        let memory_limit_bytes = Some(memory_budget_bytes());
+        // All of the machine's, since a run has no option that could raise this.
+        let memory_limit_bytes = Some(memory_budget_bytes().saturating_mul(2));
         let options = ReadOptions { memory_limit_bytes, ..ReadOptions::default() };
         match read_history(self.history(), &options) {
             Err(error @ ReadError::TooLarge { .. }) => {
-                Err(labrys_import::Error::Undecided(UnknownKind::Limit, error.to_string()).into())
+                let message = format!("{error} of `labrys check`, on a machine with more memory");
+                Err(labrys_import::Error::Undecided(UnknownKind::Limit, message).into())
             }
             read => Ok(read?.history),
         }

@@ -6,16 +6,20 @@
 //! author knows what such an exit code means. So `sh` decides whether the text has failed, and a
 //! pass counts only if the text also passes [strictly](strict).
 
-/// Ends the shell with a failure that `pipefail` alone misses.
+/// Ends the shell at a failure that `pipefail` alone misses.
 ///
 /// Before each command and at the end, that is a pipeline which has passed although its left side
-/// has failed, as when `dump` crashes in `! dump | grep -q LOST`, or a `!` that has failed, which
-/// `-e` ignores. Within `$(…)`, whose exit code may be lost, it is any failure on the left.
+/// has failed, as when `dump` crashes in `! dump | grep -q LOST`. At the end of a subshell such as
+/// `$(…)`, whose exit code may be lost, it is any failure on the left. `NEGATION` stands for
+/// further patterns of `case`.
 const TRAPS: &str = concat!(
-    r#"trap 'case "$? ${PIPESTATUS[*]}" in "0 "*[1-9]*" "*) exit 1;; "1 "*[1-9]*) ;; "#,
-    r#""1 "*) exit 1; esac' DEBUG EXIT; "#,
-    r#"trap 'case "${PIPESTATUS[*]}" in *[1-9]*" "*) kill $$; esac' ERR"#,
+    r#"labrys_end() { case "${PIPESTATUS[*]}" in *[1-9]*" "*) kill $$; esac; }; "#,
+    r#"trap 'case "$? ${PIPESTATUS[*]}" in "0 "*[1-9]*" "*) exit 1;; NEGATION esac; "#,
+    r#"[ $BASHPID = $$ ] || trap labrys_end EXIT' DEBUG EXIT"#,
 );
+
+/// The patterns for a `!` that has failed, which `-e` ignores.
+const FAILED_NEGATION: &str = r#""1 "*[1-9]*) ;; "1 "*) exit 1;;"#;
 
 /// What to say about a text that passes, but not strictly.
 pub(super) const HIDDEN_FAILURE: &str = "passed only because the shell ignores a program that \
@@ -33,8 +37,13 @@ pub(super) fn strict(text: &str) -> Option<Vec<String>> {
     if !text.replace("||", "").contains('|') {
         return None;
     }
-    let script = format!("{TRAPS}; {text}");
-    Some(["bash", "--posix", "-o", "pipefail", "-Eec", &script].map(String::from).to_vec())
+    // In a condition, a failed `!` is not ignored.
+    let is_bare_negation = |command: &str| {
+        command.trim().starts_with("! ") && !command.contains("&&") && !command.contains("||")
+    };
+    let negation = if text.split([';', '\n']).any(is_bare_negation) { FAILED_NEGATION } else { "" };
+    let script = format!("{}; {text}", TRAPS.replace("NEGATION", negation));
+    Some(["bash", "--posix", "-o", "pipefail", "-Tec", &script].map(String::from).to_vec())
 }
 
 #[cfg(test)]
@@ -58,6 +67,9 @@ mod tests {
             ("! echo fine | grep -q LOST; echo examined 5", "passed"),
             ("if echo fine | grep -q LOST; then exit 1; fi; echo examined 5", "passed"),
             ("false | cat || true", "passed"),
+            ("if ! echo fine | grep -q fine; then exit 1; else echo examined 5; fi", "passed"),
+            ("! echo fine | grep -q fine && exit 1; echo examined 5", "passed"),
+            ("[ $(echo fine | wc -l) = 1 ] || exit 1; (cd /; ls) | cat; x=$(true)", "passed"),
             ("true | false", "failed"),
             ("! yes LOST | grep -q LOST", "failed"),
             ("if yes LOST | grep -q LOST; then exit 1; fi", "failed"),
@@ -73,6 +85,8 @@ mod tests {
             ("! echo LOST | grep -q LOST; echo examined 5", "unknown"),
             ("if false | grep -q LOST; then exit 1; fi; echo examined 5", "unknown"),
             ("test \"$(false | wc -l)\" = 0", "unknown"),
+            ("[ $(false | wc -l) = 0 ] || exit 1; echo examined 5", "unknown"),
+            ("if [ $(false | wc -l) != 0 ]; then exit 1; fi; echo examined 5", "unknown"),
             ("yes | head -1", "unknown"),
             ("grep LOST /dev/null | wc -l", "unknown"),
         ] {

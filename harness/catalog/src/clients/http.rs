@@ -28,7 +28,7 @@ use serde::Deserialize;
 use url::{Position, Url};
 
 use crate::clients::registers::{
-    MAX_REPLY_BYTES, Redirect, RegisterProtocol, Response, decode, tcp,
+    MAX_REPLY_BYTES, Redirect, RegisterProtocol, Response, decode, decode_written, tcp,
 };
 use crate::description::Variables;
 
@@ -300,7 +300,9 @@ impl Http {
         match whole.pointer(&self.value) {
             Some(serde_json::Value::Null) => Ok(Value::Nil),
             Some(serde_json::Value::String(value)) if value.is_empty() => Ok(Value::Nil),
-            Some(serde_json::Value::String(value)) => Ok(decode(value)),
+            // The quotes of a whole body are those that were written, or the server's own.
+            Some(serde_json::Value::String(value)) if text.starts_with('"') => Ok(decode(value)),
+            Some(serde_json::Value::String(value)) => Ok(decode_written(value)),
             Some(value) => {
                 let text = value.to_string();
                 Ok(serde_json::from_slice(text.as_bytes()).unwrap_or_else(|_| decode(&text)))

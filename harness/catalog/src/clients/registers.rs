@@ -324,7 +324,9 @@ pub(crate) async fn tcp(address: &str) -> Result<TcpStream, String> {
 /// text is kept as a string, so that the checker reports it.
 pub(crate) fn decode_written(text: &str) -> Value {
     let readings = [serde_json::from_slice(text.as_bytes()).ok(), read_value(text).ok()];
-    let written = readings.into_iter().flatten().find(|value: &Value| value.to_string() == text);
+    let is_written =
+        |value: &Value| !matches!(value, Value::Symbol(_)) && value.to_string() == text;
+    let written = readings.into_iter().flatten().find(is_written);
     written.unwrap_or_else(|| decode(text))
 }
 

@@ -130,12 +130,11 @@ impl UnlistedLogs {
             // The node may have removed it since.
             let Ok(gained) = self.host.read_file_from(&path, from) else { continue };
             self.searched_bytes.insert(name, bytes);
-            let found = rules.patterns.scan(
-                self.host.name(),
-                &without_source(&gained),
-                &circumstances,
-                |_| 0,
-            )?;
+            let is_surely_no_source = path
+                .extension()
+                .is_none_or(|ending| ["log", "out", "err"].iter().any(|usual| ending == *usual));
+            let lines = if is_surely_no_source { gained.clone() } else { without_source(&gained) };
+            let found = rules.patterns.scan(self.host.name(), &lines, &circumstances, |_| 0)?;
             if let Some(Observation::Invariant { what, .. }) = found.into_iter().next()
                 && !self.is_copy(&path, &gained, &rules.system)
             {
@@ -171,9 +170,15 @@ impl UnlistedLogs {
             Some(inside) => (Path::new("/").join(inside), "put it into a volume and "),
             None => (self.name_of(path).to_owned(), ""),
         };
+        let old = if self.search.roots.contains(path) {
+            ". If it is from an earlier run, empty the file"
+        } else {
+            ""
+        };
         let reason = format!(
             "{node} wrote `{line}` to {}. If that file is a log, {how}name it in `logs.files`, \
-             and such a line is a violation. If the line is harmless, match it in `logs.allowed`",
+             and such a line is a violation. If the line is harmless, match it in \
+             `logs.allowed`{old}",
             file.display()
         );
         Some(Observation::check_result(CHECK, Validity::Unknown(UnknownKind::Suspect), &reason))
