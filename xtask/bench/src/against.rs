@@ -26,7 +26,7 @@ pub(crate) fn commands(options: &CheckOptions) -> anyhow::Result<Vec<String>> {
     let mut commands = options.against.clone();
     if !commands.is_empty() {
         let labrys = shell::path(
-            &std::env::current_exe().context("finding this program")?.with_file_name("labrys"),
+            std::env::current_exe().context("finding this program")?.with_file_name("labrys"),
         );
         let limit_ms = options.time_limit().as_millis();
         let flags = format!("--format {} --check-time-limit {limit_ms}ms", options.against_format);

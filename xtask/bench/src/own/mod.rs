@@ -174,7 +174,7 @@ impl Session<'_> {
             )),
             None => Ok(Cell::Missing("–".to_owned())),
         };
-        let python = shell::path(&Path::new(MODELS).join(row.kind.model()).with_extension("py"));
+        let python = shell::path(Path::new(MODELS).join(row.kind.model()).with_extension("py"));
         let in_rust =
             Job::CheckOwn { kind: row.kind, file: file.clone(), limit_seconds: self.limit_seconds };
         Ok(Measurement {
