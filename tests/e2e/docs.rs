@@ -230,10 +230,14 @@ fn relative_links_resolve() {
 
 #[test]
 fn each_promise_names_a_test() {
-    let is_source = |entry: &walkdir::DirEntry| entry.file_name() != "target";
+    // The lints and Git change these meanwhile.
+    let is_source = |entry: &walkdir::DirEntry| {
+        ["target", "node_modules", ".git"].iter().all(|name| entry.file_name() != *name)
+    };
     let entries = walkdir::WalkDir::new(root()).into_iter().filter_entry(is_source);
     let sources: String = entries
-        .map(|entry| entry.unwrap().into_path())
+        .flatten()
+        .map(walkdir::DirEntry::into_path)
         .filter(|path| path.extension().is_some_and(|ending| ending == "rs"))
         .map(|path| fs::read_to_string(path).unwrap())
         .collect();
