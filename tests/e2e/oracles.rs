@@ -269,8 +269,7 @@ fn a_kill_at_an_io_point_finds_a_file_that_is_removed_before_it_is_replaced() {
     // A plain kill falls between the two calls only now and then, as when the simulator stalls the
     // thread there.
     let command = if cfg!(target_arch = "x86_64") { "sim" } else { "test" };
-    let plain_kill = |seed| test(&format!("{command} --seed {seed}"), flawed, "kind = 'kill'");
-    assert!((1..=4).any(|seed| plain_kill(seed).code == Some(0)));
+    test(&format!("{command} --seed 2"), flawed, "kind = 'kill'").expect_code(0);
     let at_points = "kind = 'io-point', action = 'kill'";
     test("test --seed 1", flawed, at_points)
         .expect_code(INVALID)
