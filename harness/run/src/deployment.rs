@@ -53,19 +53,17 @@ impl Deployment {
         let run_tag: RunTag = format!("{:x}", config.seed.0).parse()?;
         // Also look up the programs of clients and commands, to report a missing one before
         // anything starts.
-        let program = match config.testbed {
-            TestbedKind::Netns | TestbedKind::Sim => {
-                find_programs(system)?;
-                find_program(system)?
-            }
-            TestbedKind::Ssh => system.program_for_machines()?,
+        let program = if config.capabilities().is_local {
+            find_programs(system)?;
+            find_program(system)?
+        } else if config.capabilities().starts_nodes {
+            system.program_for_machines()?
+        } else {
             // An attached cluster's program need not be installed on this machine.
-            TestbedKind::Attached => {
-                find_program(system).unwrap_or_else(|_| system.description.program().into())
-            }
+            find_program(system).unwrap_or_else(|_| system.description.program().into())
         };
         std::fs::create_dir_all(directory.nodes())?;
-        let (upload, upload_warning) = if config.testbed == TestbedKind::Ssh {
+        let (upload, upload_warning) = if config.capabilities().uploads_system() {
             system.upload(config, &program)?
         } else {
             Default::default()

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, LazyLock};
 
 use labrys_catalog::system::{System, find_programs};
-use labrys_config::TestbedKind;
+use labrys_config::{Capabilities, TestbedKind};
 use labrys_faults::types::{DiskKind, Family};
 use labrys_host::{Host, find_libfaketime};
 use labrys_nemesis::RuleKind;
@@ -293,39 +293,36 @@ fn attempt(program: &str, args: &[&str], fix: &str) -> ProbeResult {
 
 /// Returns the fault families for which a testbed lacks a device or kernel module. Remote machines
 /// are not probed, so they are assumed to lack all of them.
-fn missing_on_testbed(testbed: TestbedKind) -> Vec<Family> {
+fn missing_on_testbed(testbed: Capabilities) -> Vec<Family> {
     let mut missing = Vec::new();
-    let is_local = testbed.capabilities().is_local;
-    if !is_local || OpenOptions::new().read(true).write(true).open("/dev/fuse").is_err() {
+    if !testbed.is_local || OpenOptions::new().read(true).write(true).open("/dev/fuse").is_err() {
         missing.extend([Family::Disk, Family::PowerCut]);
     }
-    if testbed.capabilities().has_virtual_time {
-        missing.extend(
-            Family::ALL
-                .into_iter()
-                .filter(|family| !family.can_be_simulated() && *family != Family::Reboot),
-        );
-    } else if !is_local || !*SUPPORTS_PACKET_RULES {
+    if !testbed.has_virtual_time && (!testbed.is_local || !*SUPPORTS_PACKET_RULES) {
         missing.push(Family::Network);
     }
+    // Runs never draw these two, so they are not missed.
+    let is_drawn = |family| ![Family::Reboot, Family::Message].contains(&family);
+    missing.extend(
+        Family::ALL.into_iter().filter(|&family| is_drawn(family) && !testbed.can_inject(family)),
+    );
     missing
 }
 
 /// Returns the fault families that `testbed` cannot inject into `system`. Clock faults need
 /// libfaketime, unless the system has a clock file.
 pub fn missing_families(system: &System, testbed: TestbedKind) -> Vec<Family> {
-    let mut missing = missing_on_testbed(testbed);
-    match testbed {
+    let testbed = testbed.capabilities();
+    if !testbed.starts_nodes {
         // An attached cluster gets only the faults that the user names.
-        TestbedKind::Attached => return Family::ALL.into(),
-        TestbedKind::Ssh => missing.push(Family::Membership),
-        TestbedKind::Netns | TestbedKind::Sim => {}
+        return Family::ALL.into();
     }
+    let mut missing = missing_on_testbed(testbed);
     let description = &system.description;
-    let needs_libfaketime = !testbed.capabilities().has_virtual_time
+    let needs_libfaketime = !testbed.has_virtual_time
         && description.faults.contains(&Family::Clock)
         && description.clock_arguments.is_none();
-    let has_libfaketime = || testbed == TestbedKind::Netns && find_libfaketime().is_ok();
+    let has_libfaketime = || testbed.has_namespaces && find_libfaketime().is_ok();
     if needs_libfaketime && !has_libfaketime() {
         missing.push(Family::Clock);
     }
@@ -415,10 +412,10 @@ mod tests {
 
     #[test]
     fn resources_are_missing_in_the_simulator_and_probed_families_are_missing_over_ssh() {
-        assert!(missing_on_testbed(TestbedKind::Sim).contains(&Family::Resource));
+        assert!(missing_on_testbed(TestbedKind::Sim.capabilities()).contains(&Family::Resource));
         assert_eq!(
-            missing_on_testbed(TestbedKind::Ssh),
-            [Family::Disk, Family::PowerCut, Family::Network]
+            missing_on_testbed(TestbedKind::Ssh.capabilities()),
+            [Family::Disk, Family::PowerCut, Family::Network, Family::Membership]
         );
     }
 }

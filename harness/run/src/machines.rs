@@ -4,7 +4,7 @@
 use anyhow::Result;
 use labrys_catalog::system::{System, is_our_own};
 use labrys_config::run_directory::RunDirectory;
-use labrys_config::{InboundCut, TestConfig, TestbedKind};
+use labrys_config::{InboundCut, TestConfig};
 use labrys_faults::types::{Family, Schedule};
 use labrys_nemesis::{RuleKind, RunTag};
 use labrys_testbed::probe::Diagnosis;
@@ -37,7 +37,7 @@ pub(crate) fn build(
         };
         SshTestbed::build(request, local_files(directory))
     };
-    if config.testbed == TestbedKind::Ssh {
+    if config.capabilities().starts_nodes {
         return connect().map(Testbed::ssh);
     }
     let needs_agents =
@@ -60,8 +60,11 @@ pub fn examine(config: &TestConfig, system: &System) -> Result<Diagnosis> {
     }
     let unpacked = tempfile::tempdir()?;
     let system = system.unpacked(unpacked.path())?;
-    let program =
-        (config.testbed == TestbedKind::Ssh).then(|| system.program_for_machines()).transpose()?;
+    let program = config
+        .capabilities()
+        .uploads_system()
+        .then(|| system.program_for_machines())
+        .transpose()?;
     let request = SshRequest {
         config: SshTestbedConfig::new(inventory, &format!("doctor-{}", config.seed))?,
         run_tag: "doctor".parse()?,
@@ -82,7 +85,7 @@ pub fn examine(config: &TestConfig, system: &System) -> Result<Diagnosis> {
 /// does.
 pub(crate) fn route_clients(config: &TestConfig, system: &System) -> Result<bool> {
     let inventory = config.hosts.first(config.nodes);
-    let has_ssh = config.testbed == TestbedKind::Ssh
+    let has_ssh = config.capabilities().starts_nodes
         || inventory.faults
         || inventory.process.is_some()
         || inventory.machines.iter().any(|it| inventory.login(it).target != it.host());
@@ -95,7 +98,7 @@ fn client_ports(config: &TestConfig, system: &System) -> Vec<Option<u16>> {
 }
 
 fn needs(config: &TestConfig, system: &System, features: &[(Feature, bool)]) -> Vec<Needs> {
-    let needs = if config.testbed == TestbedKind::Ssh {
+    let needs = if config.capabilities().starts_nodes {
         let installed = labrys_catalog::load::installed(system, config.hosts.directory());
         let needs = system.needs(config.nodes).into_iter();
         needs.map(|needs| Needs { installed: installed.clone(), ..needs }).collect()
@@ -115,7 +118,7 @@ fn features(config: &TestConfig, schedule: &Schedule) -> Vec<(Feature, bool)> {
             || schedule.faults.iter().any(|scheduled| kind.is_needed_by(&scheduled.fault))
     };
     let mut features = Vec::from(RuleKind::ALL.map(|kind| (Feature::Rule(kind), has_rules(kind))));
-    if config.testbed == TestbedKind::Ssh {
+    if config.capabilities().starts_nodes {
         features.push((Feature::Fuse, has(Family::Disk) || has(Family::PowerCut)));
     }
     if config.hosts.process.is_some() {

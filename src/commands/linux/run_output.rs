@@ -79,7 +79,7 @@ pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: 
         options.swarm == Some(true) && given.nemesis.is_none() && given.faults.is_none();
     if config.capabilities().is_local && are_randomized {
         let missing = missing_families(system, config.testbed);
-        let missing = missing.iter().filter(|family| family.can_be_simulated());
+        let missing = missing.iter().filter(|family| config.capabilities().can_inject(**family));
         let names = missing.map(Family::to_string).collect::<Vec<_>>().join(", ");
         if !names.is_empty() {
             eprintln!("{names} faults are not available on this machine: see `labrys doctor`");

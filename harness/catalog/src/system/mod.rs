@@ -10,9 +10,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::{ModelId, is_path};
-use labrys_config::{
-    ClockControl, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, TestbedKind, invalid,
-};
+use labrys_config::{ClockControl, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, invalid};
 use labrys_faults::types::{Family, Fault};
 use labrys_host::NodeCommandName;
 use labrys_testbed::image;
@@ -81,7 +79,7 @@ impl System {
     pub fn with_supported_faults(&self, config: TestConfig) -> Result<TestConfig, ConfigError> {
         let has_clock = self.description.clock_arguments.is_some()
             || config.clock_by == ClockControl::Libfaketime
-            || config.testbed != TestbedKind::Netns;
+            || !config.capabilities().has_namespaces;
         if self.has_commands_for(Some(Family::Membership)) && has_clock {
             return Ok(config);
         }
@@ -132,7 +130,7 @@ impl System {
                 ),
             ));
         }
-        if config.testbed == TestbedKind::Ssh && self.description.is_local() {
+        if config.capabilities().uploads_system() && self.description.is_local() {
             let problem = "`image`, `host-names`, `jobs` and `{shared}` work only on this \
                 machine. Remove the option";
             return Err(invalid("--testbed", problem));

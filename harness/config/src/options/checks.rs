@@ -6,9 +6,7 @@ use labrys_checker::{is_path, model_names};
 use labrys_workloads::{WORKLOADS, sessions};
 
 use super::faults::check_interval;
-use super::{
-    ConfigError, NO_WORKLOAD, TestConfig, TestbedKind, check, invalid, is_valid_consistency,
-};
+use super::{ConfigError, NO_WORKLOAD, TestConfig, check, invalid, is_valid_consistency};
 
 /// Maximum number of nodes: their addresses share one /24.
 const MAX_NODES: usize = 99;
@@ -62,6 +60,7 @@ impl TestConfig {
             check(option.contains('='), "--option", format!("`{option}` is not NAME=VALUE"))?;
         }
         self.check_clock_by()?;
+        self.check_disk()?;
         self.check_faults()?;
         self.check_sweep()?;
         check(
@@ -69,7 +68,6 @@ impl TestConfig {
             "--workload",
             "a run without clients needs faults. Add --nemesis",
         )?;
-        self.check_disk()?;
         self.kind_intervals()?;
         self.required_families()?;
         self.check_commands()
@@ -162,7 +160,7 @@ impl TestConfig {
         )?;
         let is_hidden = std::path::absolute(&self.out).is_ok_and(|out| out.starts_with("/dev/shm"));
         check(
-            self.testbed != TestbedKind::Netns || !is_hidden,
+            !self.capabilities().has_namespaces || !is_hidden,
             "--out",
             "a run has its own /dev/shm, which is deleted when it ends. Use another directory",
         )
@@ -182,7 +180,7 @@ impl TestConfig {
             "--testbed",
             format!("{} needs machines: add --hosts hosts.toml", self.testbed),
         )?;
-        let is_attached = self.testbed == TestbedKind::Attached;
+        let is_attached = !self.capabilities().starts_nodes;
         for machine in &self.hosts.machines {
             check(
                 machine.client_port().is_none() || is_attached,

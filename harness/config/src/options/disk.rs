@@ -3,12 +3,12 @@
 //! A real file system (`disk = "ext4"`) supports only one storage fault: a power cut that loses all
 //! unsynced data.
 
-use labrys_faults::types::{DiskKind, Family, Fault, PowerLoss};
+use labrys_faults::types::DiskKind;
 
-use super::{ClockControl, ConfigError, TestConfig, TestbedKind, check, invalid};
+use super::{ClockControl, ConfigError, TestConfig, check};
 
 /// The only storage fault kind that a real file system supports.
-const PLAIN_POWER_CUT: &str = "power-cut-plain";
+pub(super) const PLAIN_POWER_CUT: &str = "power-cut-plain";
 
 impl TestConfig {
     /// Returns the fault kind that `--nemesis all` uses for `family`, or `None` if the run's file
@@ -26,8 +26,7 @@ impl TestConfig {
         }
     }
 
-    /// Checks that ext4 is used only for local nodes, and with no storage fault other than
-    /// [`PLAIN_POWER_CUT`].
+    /// Checks that ext4 is used only for local nodes.
     pub(super) fn check_disk(&self) -> Result<(), ConfigError> {
         if self.disk != DiskKind::Ext4 {
             return Ok(());
@@ -38,32 +37,9 @@ impl TestConfig {
             "on other machines, a killed agent would leave its mounts behind"
         };
         check(
-            self.testbed == TestbedKind::Netns,
+            self.capabilities().has_namespaces,
             "disk",
             format!("`ext4` works only with --testbed netns: {why}. Remove `disk`"),
-        )?;
-        for kind in self.planned_kinds()? {
-            let is_supported = kind.name() == PLAIN_POWER_CUT
-                || !matches!(kind.family(), Some(Family::Disk | Family::PowerCut));
-            check(
-                is_supported,
-                "disk",
-                format!(
-                    "`ext4` does not support `{kind}`. Remove `disk`, or use `{PLAIN_POWER_CUT}`"
-                ),
-            )?;
-        }
-        let unsupported = self.listed_faults().position(|fault| match fault {
-            Fault::Disk { .. } | Fault::IoPoint { .. } => true,
-            Fault::PowerCut { loss, .. } => *loss != PowerLoss::Everything,
-            _ => false,
-        });
-        let Some(position) = unsupported else { return Ok(()) };
-        let problem = format!(
-            "`ext4` does not support fault {} of the list. Remove `disk`, or use `power-cut` \
-             with `loss = \"everything\"`",
-            position + 1
-        );
-        Err(invalid("disk", problem))
+        )
     }
 }

@@ -8,25 +8,12 @@ use std::time::Duration;
 
 use labrys_faults::input::MAX_TOML_BYTES;
 use labrys_faults::plan::{FaultKind, FaultList, MINIMUM_INTERVAL_MS};
-use labrys_faults::types::{
-    ClockChange, DiskFault, Family, Fault, ResourceFault, RestartData,
-    why_unsupported_by_machine_clock,
-};
+use labrys_faults::types::{Family, Fault, RestartData};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{ConfigError, TestConfig, TestOptions, TestbedKind, check, invalid, name_of};
-
-const MACHINE_CLOCK_FAULTS: &str =
-    "clock, clock-jump or clock-jump-hours; or, with --faults, a `drift-percent` from -10 to 10";
-
-/// The reason why some fault kinds are unsupported on remote machines.
-const AGENT_LIMITATION: &str = "an agent acts only on its own node";
-
-const ONLY_SIMULATED: &str = "only the simulator can inject faults at messages. Use `labrys sim`";
-
-/// Maximum sync delay. A process cannot be killed while it waits for a sync.
-const MAX_SYNC_DELAY_MS: u64 = 3_000;
+use super::support::{AGENT_LIMITATION, Needs};
+use super::{ConfigError, TestConfig, TestOptions, check, invalid, name_of};
 
 /// Returns the fault families that a correct system must tolerate. `--nemesis all` selects each one
 /// that the testbed supports.
@@ -72,13 +59,6 @@ pub(super) fn read_faults(path: &str) -> Result<FaultList, String> {
     }
     Ok(faults)
 }
-
-/// Kinds that can prevent a process from opening files.
-const KINDS_THAT_BLOCK_OPEN: [&str; 2] = ["resource", "resource-memory"];
-
-/// Maximum drift under libfaketime. A larger drift could overflow the library's 64-bit product of
-/// the elapsed time and the rate.
-const MAX_LIBFAKETIME_DRIFT_PERCENT: i32 = 1_000;
 
 /// Rejects an interval that is too short for the planner.
 pub(super) fn check_interval(option: &'static str, interval: Duration) -> Result<(), ConfigError> {
@@ -166,10 +146,10 @@ impl TestConfig {
             // `all` skips unsupported kinds. But on an attached cluster that forbids all faults,
             // `all` is an error.
             let skips_unsupported =
-                name == "all" && (self.testbed != TestbedKind::Attached || self.hosts.faults);
+                name == "all" && (self.capabilities().starts_nodes || self.hosts.faults);
             for name in names {
                 let kind: FaultKind = name.parse().map_err(|error| invalid("--nemesis", error))?;
-                match self.why_unsupported(&kind) {
+                match self.why_unsupported(&Needs::of_kind(&kind)) {
                     Some(_) if skips_unsupported => {}
                     Some(problem) => return Err(invalid("--nemesis", problem)),
                     None if kinds.contains(&kind) => {}
@@ -194,65 +174,6 @@ impl TestConfig {
         let mut families = self.faults.families();
         families.extend(self.planned_kinds()?.iter().filter_map(FaultKind::family));
         Ok(families)
-    }
-
-    fn why_unsupported(&self, kind: &FaultKind) -> Option<String> {
-        if self.capabilities().has_virtual_time && !kind.can_be_simulated() {
-            return Some(format!("the simulator does not support `{kind}`"));
-        }
-        if !self.capabilities().sees_messages && kind.family() == Some(Family::Message) {
-            return Some(format!("`{kind}`: {ONLY_SIMULATED}"));
-        }
-        if self.has_machines() && !kind.is_supported_by_agents() {
-            return Some(format!(
-                "`{kind}` does not work with --testbed {}: {AGENT_LIMITATION}",
-                self.testbed
-            ));
-        }
-        if let Some(reason) =
-            kind.family().and_then(|family| self.why_unsupported_when_attached(family))
-        {
-            return Some(format!("`{kind}`: {reason}"));
-        }
-        (self.hosts.real_clock && !kind.is_supported_by_machine_clocks()).then(|| {
-            format!(
-                "`{kind}` does not work with the real clocks of machines (`real-clock` in \
-                 hosts.toml). Use {MACHINE_CLOCK_FAULTS}"
-            )
-        })
-    }
-
-    /// If Labrys is attached to a running cluster and cannot inject faults of `family` there,
-    /// returns the reason.
-    fn why_unsupported_when_attached(&self, family: Family) -> Option<&'static str> {
-        if self.testbed != TestbedKind::Attached {
-            return None;
-        }
-        let process = self.hosts.process.as_ref();
-        match family {
-            _ if !self.hosts.faults => Some(
-                "Labrys injects faults into a running cluster only if hosts.toml allows it with \
-                 `faults = true` (docs/ssh.md)",
-            ),
-            Family::Pause if process.is_none() => Some(
-                "hosts.toml must say how to find the processes: `process = { pid = … }` \
-                 (docs/ssh.md)",
-            ),
-            Family::Kill | Family::Reboot
-                if process.is_none_or(|process| process.restart.is_none()) =>
-            {
-                Some(
-                    "hosts.toml must say how to find and start the processes: `process = { pid = \
-                     …, restart = … }` (docs/ssh.md)",
-                )
-            }
-            Family::Partition | Family::Network | Family::Pause | Family::Kill | Family::Reboot => {
-                None
-            }
-            _ => {
-                Some("an attached cluster supports only partition, network, pause, kill and reboot")
-            }
-        }
     }
 
     /// Returns the fault kinds that `--nemesis` gives their own interval, as in `kill=3s`.
@@ -295,56 +216,15 @@ impl TestConfig {
         Ok(required.into_iter().collect())
     }
 
-    /// Checks that libfaketime is used only for local nodes, and only with faults that it supports.
+    /// Checks that libfaketime is used only for local nodes.
     pub(super) fn check_clock_by(&self) -> Result<(), ConfigError> {
         check(
-            self.clock_by == ClockControl::Own || self.testbed == TestbedKind::Netns,
+            self.clock_by == ClockControl::Own || self.capabilities().has_namespaces,
             "clock-by",
             format!(
                 "`libfaketime` works only with --testbed netns. Remove `clock-by` for \
                  --testbed {}; for other machines see `real-clock` in docs/ssh.md",
                 self.testbed
-            ),
-        )?;
-        let planned = self.planned_kinds()?;
-        let limits_files = planned.iter().any(|kind| KINDS_THAT_BLOCK_OPEN.contains(&kind.name()))
-            || self.listed_faults().any(|fault| match fault {
-                Fault::Resource { fault, .. } => !matches!(fault, ResourceFault::CpuPercent(_)),
-                _ => false,
-            });
-        check(
-            self.clock_by == ClockControl::Own || !limits_files,
-            "clock-by",
-            format!(
-                "`libfaketime` does not work with {}: it opens a file at each read of the clock. \
-                 Remove these faults, or `clock-by`",
-                KINDS_THAT_BLOCK_OPEN.join(", ")
-            ),
-        )?;
-        let sets_back = planned.iter().any(FaultKind::needs_libfaketime)
-            || self
-                .listed_faults()
-                .any(|fault| fault.clock_step_ms().is_some_and(i64::is_negative));
-        let can_set_back =
-            self.clock_by == ClockControl::Libfaketime || self.capabilities().has_virtual_time;
-        check(
-            can_set_back || !sets_back,
-            "clock-by",
-            "only libfaketime can set a clock back. Remove that fault, or set clock-by = \
-             'libfaketime' for local nodes",
-        )?;
-        let is_too_fast = self.listed_faults().any(|fault| match fault {
-            Fault::Clock { change: ClockChange::DriftPercent(percent), .. } => {
-                *percent > MAX_LIBFAKETIME_DRIFT_PERCENT
-            }
-            _ => false,
-        });
-        check(
-            self.clock_by == ClockControl::Own || !is_too_fast,
-            "--faults",
-            format!(
-                "`drift-percent` is at most {MAX_LIBFAKETIME_DRIFT_PERCENT} with clock-by = \
-                 'libfaketime'"
             ),
         )
     }
@@ -352,7 +232,7 @@ impl TestConfig {
     /// Checks that:
     ///
     /// - `--inbound-cut` is possible;
-    /// - the testbed supports the explicit faults;
+    /// - the run can inject the planned kinds and the explicit faults;
     /// - the nodes and values of the explicit faults are in range.
     pub(super) fn check_faults(&self) -> Result<(), ConfigError> {
         check(
@@ -361,45 +241,27 @@ impl TestConfig {
             "the other nodes must be a majority. Use --nodes 3 or more",
         )?;
         check(
-            self.inbound_cut == InboundCut::None || self.testbed != TestbedKind::Attached,
+            self.inbound_cut == InboundCut::None || self.capabilities().starts_nodes,
             "--inbound-cut",
             "not supported on an attached cluster. Remove --inbound-cut or --attach",
         )?;
         check(
-            self.inbound_cut != InboundCut::Removed || !self.has_machines(),
+            self.inbound_cut != InboundCut::Removed
+                || self.capabilities().can_inject(Family::Membership),
             "--inbound-cut",
             format!("`removed` does not work with --testbed {}: {AGENT_LIMITATION}", self.testbed),
         )?;
-        self.check_explicit_faults_are_supported()?;
-        self.check_faults_on_machines()?;
+        for kind in self.planned_kinds()? {
+            self.check_needs(&Needs::of_kind(&kind), "--nemesis")?;
+        }
+        for (position, fault) in (1..).zip(self.listed_faults()) {
+            let needs = Needs::of_fault(fault, format!("fault {position} of the list"));
+            self.check_needs(&needs, "--faults")?;
+        }
         self.check_reboots()?;
         self.check_end_of_faults()?;
         self.check_targets()?;
         self.faults.first_out_of_range().map_or(Ok(()), |problem| Err(invalid("--faults", problem)))
-    }
-
-    /// In a simulated run, checks that the simulator supports the explicit faults. On every
-    /// testbed, also checks that no fault delays a sync for longer than [`MAX_SYNC_DELAY_MS`].
-    fn check_explicit_faults_are_supported(&self) -> Result<(), ConfigError> {
-        for family in self.faults.families() {
-            check(
-                self.capabilities().sees_messages || family != Family::Message,
-                "--faults",
-                ONLY_SIMULATED,
-            )?;
-            let is_supported = !self.capabilities().has_virtual_time || family.can_be_simulated();
-            check(is_supported, "--faults", format!("the simulator does not support `{family}`"))?;
-        }
-        for fault in self.listed_faults() {
-            if let Fault::Disk { fault: DiskFault::SlowSyncMs(ms), .. } = fault {
-                check(
-                    *ms <= MAX_SYNC_DELAY_MS,
-                    "--faults",
-                    format!("`slow-sync-ms` must be at most {MAX_SYNC_DELAY_MS}"),
-                )?;
-            }
-        }
-        Ok(())
     }
 
     fn check_reboots(&self) -> Result<(), ConfigError> {
@@ -409,42 +271,11 @@ impl TestConfig {
             return Ok(());
         }
         check(
-            self.hosts.reboot,
-            option,
-            "`reboot` needs other machines, and `reboot = true` in their hosts.toml (docs/ssh.md)",
-        )?;
-        check(
             families.is_disjoint(&[Family::Disk, Family::PowerCut, Family::Clock].into()),
             option,
             "the disks and clocks of `disk`, `power-cut` and `clock` faults do not survive a \
              `reboot`. Test them in another run",
         )
-    }
-
-    fn check_faults_on_machines(&self) -> Result<(), ConfigError> {
-        let not_for_agents = self.faults.families().contains(&Family::Membership);
-        check(
-            !self.has_machines() || !not_for_agents,
-            "--faults",
-            format!(
-                "`membership` does not work with --testbed {}: {AGENT_LIMITATION}",
-                self.testbed
-            ),
-        )?;
-        for family in self.faults.families() {
-            if let Some(reason) = self.why_unsupported_when_attached(family) {
-                return Err(invalid("--faults", format!("`{family}`: {reason}")));
-            }
-        }
-        for fault in self.listed_faults() {
-            if self.hosts.real_clock
-                && let Fault::Clock { change, .. } = fault
-                && let Some(reason) = why_unsupported_by_machine_clock(*change)
-            {
-                return Err(invalid("--faults", format!("{reason} (`real-clock` in hosts.toml)")));
-            }
-        }
-        Ok(())
     }
 
     /// Checks that the last explicit fault ends within `--recovery-timeout` after the time limit. A

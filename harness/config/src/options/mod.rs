@@ -15,6 +15,7 @@ mod disk;
 mod faults;
 mod recovery;
 mod secrets;
+mod support;
 mod sweep;
 mod testbed;
 mod violation;
@@ -571,7 +572,7 @@ impl TestConfig {
 
     /// Returns whether the nodes run on the machines that `--hosts` or `--attach` lists.
     pub fn has_machines(&self) -> bool {
-        self.testbed.has_machines()
+        !self.capabilities().is_local
     }
 
     pub fn workload_options(&self) -> WorkloadOptions {
@@ -588,7 +589,7 @@ impl TestConfig {
             nodes: self.nodes,
             recovery_ms: milliseconds(self.recovery_timeout()),
             model: self.model.clone(),
-            moves_keys: self.testbed == TestbedKind::Attached && !self.hosts.disposable,
+            moves_keys: !self.capabilities().starts_nodes && !self.hosts.disposable,
             ..defaults
         }
     }

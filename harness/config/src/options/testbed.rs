@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use labrys_faults::types::Family;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +24,7 @@ pub enum TestbedKind {
 }
 
 /// What a testbed can do. Other code should test these rather than the testbed's name.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Capabilities {
     /// Whether the seed determines the whole execution, so that repeating a seed replays the run
     /// exactly.
@@ -33,27 +34,57 @@ pub struct Capabilities {
     pub has_virtual_time: bool,
     /// Whether the testbed sees each message that a node sends, and can inject a fault at one.
     pub sees_messages: bool,
-    /// Whether the nodes can read this machine's files.
+    /// Whether the nodes can read this machine's files. Otherwise they run on the machines that
+    /// `--hosts` or `--attach` lists.
     pub is_local: bool,
+    /// Whether the nodes are real processes in namespaces that end with the run, so that Labrys can
+    /// mount file systems and preload libraries for them.
+    pub has_namespaces: bool,
+    /// Whether Labrys configures and starts the nodes. Otherwise the cluster is somebody else's,
+    /// and gets only the faults that its inventory allows.
+    pub starts_nodes: bool,
+}
+
+impl Capabilities {
+    /// Returns whether Labrys copies the system's files to other machines.
+    pub fn uploads_system(self) -> bool {
+        self.starts_nodes && !self.is_local
+    }
+
+    /// Returns whether the testbed has a mechanism for the faults of `family`. An inventory may
+    /// allow less: see [`super::TestConfig::check_fault`].
+    pub fn can_inject(self, family: Family) -> bool {
+        match family {
+            Family::Partition | Family::Network | Family::Pause | Family::Kill => true,
+            Family::PowerCut
+            | Family::Disk
+            | Family::Clock
+            | Family::Application
+            | Family::Restart => self.starts_nodes,
+            Family::Message => self.sees_messages,
+            // An agent acts only on its own node.
+            Family::Membership => self.is_local,
+            Family::Resource => self.starts_nodes && !self.has_virtual_time,
+            Family::Reboot => !self.is_local,
+        }
+    }
 }
 
 impl TestbedKind {
     /// Returns what this testbed can do.
     pub fn capabilities(self) -> Capabilities {
-        let real = Capabilities {
-            replays: false,
-            has_virtual_time: false,
-            sees_messages: false,
-            is_local: false,
-        };
+        let nothing = Capabilities::default();
+        let started = Capabilities { starts_nodes: true, ..nothing };
         match self {
-            TestbedKind::Netns => Capabilities { is_local: true, ..real },
-            TestbedKind::Ssh | TestbedKind::Attached => real,
+            TestbedKind::Attached => nothing,
+            TestbedKind::Ssh => started,
+            TestbedKind::Netns => Capabilities { is_local: true, has_namespaces: true, ..started },
             TestbedKind::Sim => Capabilities {
+                is_local: true,
                 replays: true,
                 has_virtual_time: true,
                 sees_messages: true,
-                is_local: true,
+                ..started
             },
         }
     }
@@ -75,11 +106,6 @@ impl TestbedKind {
             TestbedKind::Sim => "labrys sim",
             TestbedKind::Netns | TestbedKind::Ssh | TestbedKind::Attached => "labrys test",
         }
-    }
-
-    /// Returns whether the nodes run on the machines that `--hosts` or `--attach` lists.
-    pub fn has_machines(self) -> bool {
-        !self.capabilities().is_local
     }
 }
 

@@ -10,9 +10,7 @@ use labrys_checker::invariants::NO_CRASHES;
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::run_directory::RunDirectory;
-use labrys_config::{
-    InboundCut, NO_WORKLOAD, Sweep, TestConfig, TestbedKind, interrupt, milliseconds,
-};
+use labrys_config::{InboundCut, NO_WORKLOAD, Sweep, TestConfig, interrupt, milliseconds};
 use labrys_faults::plan::Plan;
 use labrys_faults::types::{Fault, Schedule, Target};
 use labrys_history::{Event, MonotonicClock, Recorder};
@@ -112,7 +110,7 @@ impl<'a> ActiveRun<'a> {
             labrys_catalog::system::version(&cluster.system)
         };
         let (recorder, clock) = begin_history(test, version)?;
-        if config.testbed == TestbedKind::Attached {
+        if !config.capabilities().starts_nodes {
             recorder.record(
                 Observation::Attached { watches_processes: config.hosts.process.is_some() }.draft(),
             )?;

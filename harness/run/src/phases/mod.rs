@@ -34,7 +34,7 @@ pub use self::fail_fast::OnlineCheckerFn;
 use labrys_catalog::system::System;
 use labrys_config::error::ErrorKind;
 use labrys_config::run_directory::RunDirectory;
-use labrys_config::{ClockControl, NO_SYSTEM, TestConfig, TestbedKind};
+use labrys_config::{ClockControl, NO_SYSTEM, TestConfig};
 
 use crate::deployment::{Deployment, blame_lost_host, only_steps_wall_clocks};
 use crate::faults::{FaultDriver, announce, planned, unplanned_faults};
@@ -291,7 +291,7 @@ async fn begin<'a>(deployment: &mut Deployment, test: Test<'a>) -> Result<Active
     let started = set_up_and_start(cluster, config.recovery_timeout());
     cluster.with_progress(started, |step| show(Some(step))).await.map_err(|error| {
         // Somebody else may be about to start an attached cluster again.
-        if config.testbed == TestbedKind::Attached {
+        if !config.capabilities().starts_nodes {
             ErrorKind::Unavailable(Obstacle::Unready).wrap(error)
         } else {
             error

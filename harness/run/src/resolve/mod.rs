@@ -9,7 +9,7 @@ use labrys_catalog::embedded::DESCRIPTION;
 use labrys_catalog::load::{find, for_workload, is_built_in};
 use labrys_catalog::system::System;
 use labrys_config::{
-    Concurrency, ConfigError, NO_SYSTEM, NO_WORKLOAD, TestConfig, TestOptions, TestbedKind, invalid,
+    Concurrency, ConfigError, NO_SYSTEM, NO_WORKLOAD, TestConfig, TestOptions, invalid,
 };
 use labrys_seed::Seed;
 use labrys_simulator::places::real_path;
@@ -29,7 +29,7 @@ pub fn resolve(
     let system = system_for(&mut options)?;
     // With `swarm`, if the user chose no faults, the fault kinds are drawn or come from the
     // system's defaults. Any of those kinds that does not fit into the fault plan is dropped.
-    let is_attached = options.testbed == Some(TestbedKind::Attached);
+    let is_attached = !options.capabilities().starts_nodes;
     let has_faults = options.nemesis.is_some()
         || options.faults.is_some()
         || system.description.defaults.faults.is_some();

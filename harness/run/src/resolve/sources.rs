@@ -10,9 +10,7 @@
 //! [`with_defaults`] adds the others. An option that cannot be applied is an error.
 
 use labrys_catalog::system::System;
-use labrys_config::{
-    ClockControl, ConfigError, Sweep, TestConfig, TestOptions, TestbedKind, invalid, name_of,
-};
+use labrys_config::{ClockControl, ConfigError, Sweep, TestConfig, TestOptions, invalid, name_of};
 use labrys_faults::plan::FaultKind;
 use labrys_faults::types::{DiskKind, Family};
 use labrys_seed::Seed;
@@ -35,14 +33,14 @@ pub fn chosen(
 ) -> Result<TestOptions, ConfigError> {
     let randomizes = campaign.is_none();
     let mut campaign = campaign.unwrap_or_default();
-    if flags.testbed == Some(TestbedKind::Sim) {
+    if flags.capabilities().has_virtual_time {
         // The simulator changes any clock without a library.
         campaign.clock_by = None;
-        if campaign.testbed.is_some_and(|own| own != TestbedKind::Sim) {
+        if campaign.testbed.is_some() && !campaign.capabilities().has_virtual_time {
             campaign.hosts = None;
             campaign.disk.take_if(|disk| *disk == DiskKind::Ext4);
         }
-    } else if flags.testbed.is_some() && campaign.testbed == Some(TestbedKind::Sim) {
+    } else if flags.testbed.is_some() && campaign.capabilities().has_virtual_time {
         campaign = for_real_nodes(campaign);
     }
     let options = flags.or(campaign);
@@ -75,7 +73,7 @@ pub(super) fn with_defaults(
     system: &System,
     fresh_seed: Seed,
 ) -> Result<TestOptions, ConfigError> {
-    let has_own_kinds = chosen.nemesis.is_some() || chosen.testbed == Some(TestbedKind::Attached);
+    let has_own_kinds = chosen.nemesis.is_some() || !chosen.capabilities().starts_nodes;
     let has_own_rate = chosen.rate.is_some();
     let described = of_description(&chosen, system)?;
     let mut options = chosen.or(described);
@@ -124,7 +122,7 @@ fn of_description(chosen: &TestOptions, system: &System) -> Result<TestOptions, 
             return Err(invalid("--system", problem));
         }
     }
-    if chosen.testbed == Some(TestbedKind::Attached) {
+    if !chosen.capabilities().starts_nodes {
         return Ok(attached::defaults(chosen, system));
     }
     Ok(defaults)
@@ -160,7 +158,7 @@ fn implied_by(options: &TestOptions, system: &System) -> TestOptions {
     // libfaketime, because the library has no effect on many programs and breaks the timers of
     // others.
     let has_own_clock = description.clock_arguments.is_some();
-    let is_local = options.testbed.unwrap_or_default() == TestbedKind::Netns;
+    let is_local = options.capabilities().has_namespaces;
     let mut kinds = options.nemesis.iter().flatten();
     let has_clock_faults = kinds.any(|name| FaultKind::name_in(name).starts_with("clock"))
         || options.faults.as_ref().is_some_and(|faults| faults.families().contains(&Family::Clock));

@@ -1,6 +1,7 @@
 use labrys_catalog::bugs;
 use labrys_catalog::description::{ClientKind, Description};
 use labrys_catalog::embedded::{DIRECTORIES, names};
+use labrys_config::TestbedKind;
 use labrys_faults::plan::FaultKind;
 
 use super::*;

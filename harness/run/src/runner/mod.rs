@@ -19,7 +19,7 @@ use labrys_catalog::system::System;
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::error::ErrorKind;
 use labrys_config::run_directory::RunDirectory;
-use labrys_config::{TestConfig, TestOptions, TestbedKind, interrupt, output};
+use labrys_config::{TestConfig, TestOptions, interrupt, output};
 use labrys_testbed::namespaces::TestNamespaces;
 
 use self::child::tell;
@@ -87,7 +87,7 @@ pub fn serve(find_suite: FindSuite) -> Result<()> {
     child::serve(|request: RunRequest| {
         let (config, system) = request.configure()?;
         let perform = |namespaces| perform(&request, &config, &system, namespaces, find_suite);
-        if config.testbed == TestbedKind::Netns && !request.is_sandboxed {
+        if config.capabilities().has_namespaces && !request.is_sandboxed {
             child::in_namespaces(&system, |namespaces| perform(Some(namespaces)))
         } else {
             perform(None).map(Some)
@@ -111,7 +111,7 @@ fn perform(
     tell(Message::Began(config.seed.0, directory.path().to_owned()));
     directory.write_config(config)?;
     let mut violation = None;
-    let performed = if config.testbed == TestbedKind::Sim {
+    let performed = if config.capabilities().has_virtual_time {
         match simulated::perform(request, config, system, &directory) {
             Ok(Some(passed)) => return directory.remove().map(|()| passed),
             performed => performed.map(drop),

@@ -21,7 +21,7 @@ use std::time::Duration;
 use labrys_catalog::description::{Choice, ClientKind, Description};
 use labrys_checker::is_path;
 use labrys_config::{
-    ClockControl, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestOptions, TestbedKind,
+    ClockControl, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestOptions,
     is_valid_consistency, merge_options, name_of, tolerated_families,
 };
 use labrys_faults::plan::{EPISODE, FaultKind, MINIMUM_INTERVAL_MS, Window};
@@ -278,10 +278,6 @@ impl<'a> Swarm<'a> {
         let each = |&(weight, choice): &(u32, T)| std::iter::repeat_n(choice, weight as usize);
         let tickets: Vec<T> = choices.iter().flat_map(each).collect();
         tickets[self.stratified(name, tickets.len() as u64) as usize]
-    }
-
-    fn testbed(&self) -> TestbedKind {
-        self.given.testbed.unwrap_or_default()
     }
 
     /// Returns whether the user set an interval, for all fault kinds or for one.
@@ -621,11 +617,8 @@ impl<'a> Swarm<'a> {
     /// Returns whether this fault kind is possible on this testbed with this many nodes.
     fn has_kind(&self, name: &str, nodes: usize) -> bool {
         let Ok(kind) = name.parse::<FaultKind>() else { return false };
-        let is_supported = match self.testbed() {
-            TestbedKind::Ssh | TestbedKind::Attached => kind.is_supported_by_agents(),
-            TestbedKind::Sim => kind.can_be_simulated(),
-            TestbedKind::Netns => true,
-        };
+        let is_supported =
+            kind.family().is_none_or(|family| self.given.capabilities().can_inject(family));
         let has_failpoints = self
             .description
             .commands
@@ -676,7 +669,7 @@ impl<'a> Swarm<'a> {
             names.insert("clock-jump");
         }
         names.extend(self.given.inbound_cut.map(liveness_check));
-        names.insert(self.testbed().name());
+        names.insert(self.given.testbed.unwrap_or_default().name());
         names
     }
 
@@ -700,7 +693,7 @@ impl<'a> Swarm<'a> {
         for (name, option) in &self.description.options {
             let choices: Vec<&Choice> = option.draw.iter().filter(is_allowed).collect();
             // An attached cluster is already configured.
-            let is_free = !is_given(self.given, name) && self.testbed() != TestbedKind::Attached;
+            let is_free = !is_given(self.given, name) && self.given.capabilities().starts_nodes;
             let index = self.stratified(&format!("option {name}"), choices.len() as u64);
             let chosen = if is_free { choices.get(index as usize).copied() } else { None };
             let of_user = option

@@ -67,7 +67,7 @@ fn families(config: &TestConfig) -> Vec<Family> {
 fn every_row_of_every_table_is_drawn() {
     let real: Vec<Family> = tables::KINDS.iter().map(|(family, ..)| *family).collect();
     assert_eq!(seen("", families), real.iter().copied().collect());
-    let simulated = real.iter().copied().filter(|family| family.can_be_simulated());
+    let simulated = real.iter().copied().filter(|family| *family != Family::Resource);
     assert_eq!(seen("testbed = 'sim'", families), simulated.collect());
     let nodes = tables::NODES.iter().map(|(_, nodes)| *nodes);
     assert_eq!(seen("", |config| vec![config.nodes]), nodes.collect());

@@ -165,19 +165,9 @@ impl FaultKind {
         self.has(|fault| fault.clock_step_ms().is_some_and(i64::is_negative))
     }
 
-    /// Returns whether its faults [work under the supervisor](Family::can_be_simulated).
-    pub fn can_be_simulated(&self) -> bool {
-        self.family().is_none_or(Family::can_be_simulated)
-    }
-
     /// Returns whether it cuts client links.
     pub fn cuts_client_links(&self) -> bool {
         self.has(|fault| matches!(fault, Fault::Partition(cut) if cut.shape.cuts_client_links()))
-    }
-
-    /// Returns whether agents, each acting only on its own node, can apply it.
-    pub fn is_supported_by_agents(&self) -> bool {
-        self.family() != Some(Family::Membership)
     }
 
     /// Returns `false` for the kinds that need more drift than a machine's clock supports, or set

@@ -2,7 +2,7 @@
 //!
 //! A *family* is a type of fault, such as partitions or clock faults. To add one, add a variant to
 //! [`Fault`] and to [`Family`]. The compiler then points out everything else that must be updated,
-//! except [`Family::ALL`], [`Family::can_be_simulated`] and [`Fault::holds_down`].
+//! except [`Family::ALL`] and [`Fault::holds_down`].
 
 use std::fmt;
 use std::hash::Hash;
@@ -197,12 +197,6 @@ impl Family {
             | Family::Reboot
             | Family::Restart => Lane::Processes,
         }
-    }
-
-    /// Returns whether the family works under the deterministic supervisor, where CPU time, memory
-    /// and machines are not real.
-    pub fn can_be_simulated(self) -> bool {
-        !matches!(self, Family::Resource | Family::Reboot)
     }
 }
 
