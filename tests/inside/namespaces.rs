@@ -11,7 +11,7 @@ use labrys_run::doctor::examine;
 use labrys_testbed::lifecycle::ORPHANS_FILE;
 use labrys_testbed::namespaces::{MARKER_VARIABLE, Namespaces, TestNamespaces, namespace_inode};
 use labrys_testbed::probe::{Diagnosis, ProbeStatus};
-use labrys_testbed::{Testbed, TestbedIdentity};
+use labrys_testbed::{LocalTestbed, TestbedIdentity};
 use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::unistd::{Pid, getpgrp};
 use serde::{Deserialize, Serialize};
@@ -275,7 +275,7 @@ struct Parked {
 /// killed.
 fn park(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let directory = arguments.first().ok_or("no directory")?;
-    let testbed = Testbed::netns(
+    let testbed = LocalTestbed::netns(
         Some(namespaces),
         &labrys_config::inventory::numbered_names(3),
         &Path::new(directory).join("nodes"),
@@ -301,7 +301,7 @@ fn park(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     };
     let daemon = hosts[1].start_daemon(&spec)?;
     let parked = Parked {
-        identity: testbed.netns.ok_or("no namespaces")?.identity,
+        identity: testbed.config.identity,
         harness_pid_inside: std::process::id().cast_signed(),
         daemon_pid_inside: daemon.pid,
     };

@@ -15,7 +15,7 @@ use labrys_seed::Seed;
 use labrys_testbed::disks::Disk;
 use labrys_testbed::namespaces::TestNamespaces;
 use labrys_testbed::process::wait_for;
-use labrys_testbed::{NetnsTestbedConfig, OBSERVER_ADDRESS, Testbed, hosts_from};
+use labrys_testbed::{LocalTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS, hosts_from};
 
 use super::scenario::{
     Body, Identity, Result, Scenario, contains, eventually, open_directory, same,
@@ -79,7 +79,7 @@ pub fn cluster_on(
     options: &[&str],
     (clock, disk): (Option<NodeClock>, Option<(&[String], DiskKind)>),
 ) -> Result<(Cluster, NetnsTestbedConfig, Option<Vec<Disk>>)> {
-    let Testbed { hosts, netns, .. } = Testbed::netns(
+    let LocalTestbed { hosts, config } = LocalTestbed::netns(
         Some(namespaces),
         &labrys_config::inventory::numbered_names(count),
         &Path::new(directory).join("nodes"),
@@ -101,7 +101,7 @@ pub fn cluster_on(
         observer_address: Some(OBSERVER_ADDRESS.into()),
         ..ClusterSettings::new(find_program(&system)?, Seed(7))
     };
-    Ok((Cluster::new(&system, hosts, &settings)?, netns.ok_or("no namespaces")?, disks))
+    Ok((Cluster::new(&system, hosts, &settings)?, config, disks))
 }
 
 pub fn runtime() -> Result<tokio::runtime::Runtime> {

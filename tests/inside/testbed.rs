@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use labrys_host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
 use labrys_testbed::namespaces::TestNamespaces;
 use labrys_testbed::{
-    LocalHost, NetnsTestbedConfig, Testbed, TestbedIdentity, TestbedNode, hosts_from, lifecycle,
+    LocalHost, LocalTestbed, NetnsTestbedConfig, TestbedIdentity, TestbedNode, hosts_from,
+    lifecycle,
 };
 
 use super::scenario::{
@@ -52,14 +53,14 @@ struct Built {
 }
 
 fn build(namespaces: &TestNamespaces, count: usize, arguments: &[String]) -> Result<Built> {
-    let testbed = Testbed::netns(
+    let testbed = LocalTestbed::netns(
         Some(namespaces),
         &labrys_config::inventory::numbered_names(count),
         &directory_of(arguments)?.join("nodes"),
     )?;
     Ok(Built {
         hosts: testbed.hosts.into_iter().map(|(host, _)| host).collect(),
-        config: testbed.netns.ok_or("no namespaces")?,
+        config: testbed.config,
     })
 }
 
@@ -382,7 +383,7 @@ fn full_disk(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
 
 fn node_count(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     for count in [0, 251] {
-        let refused = Testbed::netns(
+        let refused = LocalTestbed::netns(
             Some(namespaces),
             &labrys_config::inventory::numbered_names(count),
             directory_of(arguments)?,

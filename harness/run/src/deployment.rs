@@ -15,14 +15,14 @@ use labrys_host::{LIBFAKETIME_FIX, SharedNetwork, find_libfaketime};
 use labrys_nemesis::RunTag;
 use labrys_testbed::disks::{DISK_PROCESS, Disk, disk_program};
 use labrys_testbed::namespaces::TestNamespaces;
-use labrys_testbed::{OBSERVER_ADDRESS, Testbed};
+use labrys_testbed::{LocalTestbed, Testbed};
 
 use crate::machines;
 use crate::under_test::Cluster;
 use crate::workload::Source;
 
 pub(crate) struct Deployment {
-    pub testbed: Testbed,
+    pub testbed: Box<dyn Testbed>,
     pub run_tag: RunTag,
     /// A warning that lists the files beside the description that were not uploaded, if any.
     pub upload_warning: Option<String>,
@@ -68,18 +68,20 @@ impl Deployment {
         } else {
             Default::default()
         };
-        let testbed = match config.testbed {
+        let testbed: Box<dyn Testbed> = match config.testbed {
             TestbedKind::Ssh | TestbedKind::Attached => {
                 machines::build(config, system, schedule, directory, &run_tag, upload)?
             }
             TestbedKind::Netns => {
-                Testbed::netns(namespaces, &config.node_names(), &directory.nodes())?
+                Box::new(LocalTestbed::netns(namespaces, &config.node_names(), &directory.nodes())?)
             }
-            TestbedKind::Sim => Testbed::supervised(&config.node_names(), &directory.nodes())?,
+            TestbedKind::Sim => {
+                Box::new(LocalTestbed::supervised(&config.node_names(), &directory.nodes())?)
+            }
         };
-        let set_up = set_up(config, system, workload, schedule, &testbed, program, directory);
+        let set_up = set_up(config, system, workload, schedule, &*testbed, program, directory);
         let (disks, cluster) =
-            set_up.map_err(|error| blame_lost_host(&testbed, error)).inspect_err(|_| {
+            set_up.map_err(|error| blame_lost_host(&*testbed, error)).inspect_err(|_| {
                 // Leave nothing behind on remote machines.
                 for problem in testbed.tear_down(false) {
                     tracing::warn!("{problem}");
@@ -90,9 +92,10 @@ impl Deployment {
 
     /// Makes the machines of nodes that have started ready for faults. Blocks.
     pub fn prepare_machines(&mut self) -> Result<()> {
-        let Some(machines) = &self.testbed.machines else { return Ok(()) };
-        let ports: Vec<_> =
-            (0..self.testbed.hosts.len()).map(|node| self.cluster.daemon_spec(node).port).collect();
+        let Some(machines) = self.testbed.machines() else { return Ok(()) };
+        let ports: Vec<_> = (0..self.testbed.nodes().len())
+            .map(|node| self.cluster.daemon_spec(node).port)
+            .collect();
         self.networks = machines.networks(&ports)?;
 
         Ok(())
@@ -126,8 +129,8 @@ impl Deployment {
 
 /// If a machine was unreachable during the run, returns an error that names it as the cause.
 /// Otherwise returns `error`. Blocks until the state of every machine is known.
-pub(crate) fn blame_lost_host(testbed: &Testbed, error: anyhow::Error) -> anyhow::Error {
-    let Some(machines) = &testbed.machines else { return error };
+pub(crate) fn blame_lost_host(testbed: &dyn Testbed, error: anyhow::Error) -> anyhow::Error {
+    let Some(machines) = testbed.machines() else { return error };
     machines.settle();
     let outages = machines.outages()();
     let mut reasons: Vec<_> = outages.iter().map(|outage| outage.reason.as_str()).collect();
@@ -156,7 +159,7 @@ fn set_up(
     system: &System,
     workload: &Source,
     schedule: &Schedule,
-    testbed: &Testbed,
+    testbed: &dyn Testbed,
     program: PathBuf,
     directory: &RunDirectory,
 ) -> Result<(Vec<Disk>, Arc<Cluster>)> {
@@ -166,20 +169,12 @@ fn set_up(
     let disk_faults = has(&[Family::Disk, Family::PowerCut]) || config.disk == DiskKind::Ext4;
     let reboots = has(&[Family::Reboot]);
     if reboots {
-        testbed.machines.iter().try_for_each(|machines| machines.sync())?;
+        testbed.machines().iter().try_for_each(|machines| machines.sync())?;
     }
-    // In an attached cluster, the agents on the machines only inject faults. They start no nodes,
-    // so no uploaded files are used.
-    let machines =
-        if config.testbed == TestbedKind::Attached { None } else { testbed.machines.as_ref() };
-    let remote_programs = machines.map(|machines| machines.programs()).unwrap_or_default();
+    let nodes = testbed.nodes();
+    let directories = nodes.iter().map(|(_, directory)| directory.clone());
     let settings = ClusterSettings {
-        remote_programs: testbed
-            .hosts
-            .iter()
-            .map(|(_, node)| node.clone())
-            .zip(remote_programs)
-            .collect(),
+        remote_programs: directories.zip(testbed.uploaded_programs()).collect(),
         other_version: config.has_upgrades()?.then(|| find_other_version(system)).transpose()?,
         options: config.option.clone(),
         consistency: config.consistency.clone(),
@@ -190,11 +185,12 @@ fn set_up(
         failpoints: schedule.faults.iter().any(|fault| fault.fault.is_failpoint()),
         disk_faults,
         reboots,
-        observer_address: testbed.netns.is_some().then(|| OBSERVER_ADDRESS.into()),
+        observer_address: testbed.observer_address(),
         clients_log: directory.clients_log(),
         scratch: Some(directory.internal()),
-        has_uploaded_files: machines.is_some() && system.description.needs_description_directory(),
-        running: (config.testbed == TestbedKind::Attached).then(|| running_cluster(config)),
+        has_uploaded_files: config.capabilities().uploads_system()
+            && system.description.needs_description_directory(),
+        running: (!config.capabilities().starts_nodes).then(|| running_cluster(config)),
         ..workload
             .adapt(ClusterSettings::new(program, config.seed.fork("store")), &system.description)
     };
@@ -208,17 +204,13 @@ fn set_up(
         Disk::start(node.clone(), &program, config.disk)
     };
     let disks = if disk_faults {
-        testbed.hosts.iter().map(start_disk).collect::<Result<_, _>>()?
+        nodes.iter().map(start_disk).collect::<Result<_, _>>()?
     } else {
         Vec::new()
     };
-    let cluster = Cluster::new(system, testbed.hosts.clone(), &settings)?;
-    cluster.open_log_files(&match &testbed.machines {
-        Some(machines) => machines.hosts(),
-        None if config.testbed == TestbedKind::Attached => Vec::new(),
-        None => testbed.hosts.iter().map(|(host, _)| Arc::clone(host)).collect(),
-    });
-    if let Some(machines) = &testbed.machines {
+    let cluster = Cluster::new(system, nodes, &settings)?;
+    cluster.open_log_files(&testbed.log_hosts());
+    if let Some(machines) = testbed.machines() {
         cluster.open_attached_output(&machines.hosts(), config.hosts.process.as_ref())?;
     }
     Ok((disks, Arc::new(cluster)))

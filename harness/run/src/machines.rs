@@ -9,8 +9,8 @@ use labrys_faults::types::{Family, Schedule};
 use labrys_nemesis::{RuleKind, RunTag};
 use labrys_testbed::probe::Diagnosis;
 use labrys_testbed::{
-    Feature, LocalFiles, Needs, SshRequest, SshTestbed, SshTestbedConfig, Testbed, Upload,
-    route_through_ssh,
+    AttachedTestbed, Feature, LocalFiles, Needs, SshRequest, SshTestbed, SshTestbedConfig, Testbed,
+    Upload, route_through_ssh,
 };
 
 use crate::faults::planned;
@@ -23,7 +23,7 @@ pub(crate) fn build(
     directory: &RunDirectory,
     run_tag: &RunTag,
     upload: Upload<'_>,
-) -> Result<Testbed> {
+) -> Result<Box<dyn Testbed>> {
     let inventory = config.hosts.first(config.nodes);
     let connect = || {
         let run = directory.path().file_name().unwrap_or_default().to_string_lossy();
@@ -38,11 +38,12 @@ pub(crate) fn build(
         SshTestbed::build(request, local_files(directory))
     };
     if config.capabilities().starts_nodes {
-        return connect().map(Testbed::ssh);
+        return Ok(Box::new(connect()?));
     }
     let needs_agents =
         config.has_faults()? || inventory.process.is_some() || inventory.host.is_some();
-    Testbed::attached(&inventory, &directory.nodes(), needs_agents.then(connect).transpose()?)
+    let machines = needs_agents.then(connect).transpose()?;
+    Ok(Box::new(AttachedTestbed::new(&inventory, &directory.nodes(), machines)?))
 }
 
 /// Performs the preflight of a run, and also examines what only other faults would need.

@@ -13,7 +13,7 @@ use labrys_config::{
 };
 use labrys_seed::Seed;
 use labrys_testbed::namespaces::TestNamespaces;
-use labrys_testbed::{OBSERVER_ADDRESS, Testbed};
+use labrys_testbed::{LocalTestbed, OBSERVER_ADDRESS};
 use serde::{Deserialize, Serialize};
 
 use crate::recorded::result::RunResult;
@@ -118,7 +118,7 @@ impl SystemCheck {
         let program = find_programs(system).and_then(|_| find_program(system))?;
         let defaults = &system.description.defaults;
         let nodes = self.nodes.or(defaults.nodes).unwrap_or(3);
-        let testbed = Testbed::netns(
+        let testbed = LocalTestbed::netns(
             Some(namespaces),
             &system.description.node_names(nodes),
             &directory.join("nodes"),

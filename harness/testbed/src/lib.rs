@@ -2,10 +2,10 @@
 //!
 //! A [`Testbed`] provides a [`labrys_host::Host`] for each node. There are three kinds:
 //!
-//! - [`Testbed::netns`]: one network namespace per node, joined by a bridge. It lives inside the
+//! - [`LocalTestbed`]: one network namespace or simulated machine per node. It lives inside the
 //!   namespaces that [`namespaces::enter`] creates, so the kernel removes it however the run ends.
 //! - [`SshTestbed`]: machines reached by ssh, each with an [`agent`].
-//! - [`Testbed::attached`]: a cluster that is already running. The inventory says how to find
+//! - [`AttachedTestbed`]: a cluster that is already running. The inventory says how to find
 //!   its processes.
 //!
 //! [`image`] runs container images on local nodes. [`disks`] mounts fault-injecting disks,
@@ -40,10 +40,10 @@ pub use agent::examine::{Feature, Installed, Needs};
 pub use fault_link::FaultLink;
 pub use identity::{Holder, TestbedIdentity};
 pub use local_host::LocalHost;
-pub use netns::{HARNESS_ADDRESS, NetnsTestbedConfig, OBSERVER_ADDRESS, hosts_from};
+pub use netns::{HARNESS_ADDRESS, LocalTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS, hosts_from};
 pub use node::TestbedNode;
 pub use ssh::{
     Healing, LocalFiles, RemotePrograms, SYSTEM_DIRECTORY, SshRequest, SshTestbed,
     SshTestbedConfig, Upload, UploadFile, broken_tunnels, heal_machines, route_through_ssh,
 };
-pub use testbed::{Testbed, remove_data};
+pub use testbed::{AttachedTestbed, Injectors, Testbed, remove_data};

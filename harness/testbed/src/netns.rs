@@ -1,4 +1,4 @@
-//! [`Testbed::netns`]: nodes `n1` … `nN`, each a network namespace, joined by a bridge in the
+//! [`LocalTestbed`]: nodes `n1` … `nN`, each a network namespace, joined by a bridge in the
 //! harness's network namespace.
 //!
 //! ```text
@@ -9,7 +9,7 @@
 //!      …
 //! ```
 //!
-//! The testbed can only be built inside the run's namespaces: [`Testbed::netns`] requires
+//! The testbed can only be built inside the run's namespaces: [`LocalTestbed::netns`] requires
 //! [`TestNamespaces`], and also checks that the network namespace is not the host's. There is no
 //! teardown: the kernel removes everything with the namespaces.
 
@@ -24,7 +24,7 @@ use labrys_host::{CLIENTS, Host};
 use labrys_simulator::control::{Request, request};
 use serde::{Deserialize, Serialize};
 
-use super::{LocalHost, Testbed, TestbedIdentity, TestbedNode, ip};
+use super::{Injectors, LocalHost, Testbed, TestbedIdentity, TestbedNode, ip, remove_data};
 use crate::namespaces::{TestNamespaces, namespace_inode};
 use crate::process::eventually;
 
@@ -65,7 +65,37 @@ pub struct NetnsTestbedConfig {
     pub is_supervised: bool,
 }
 
-impl Testbed {
+/// Nodes on this machine, in namespaces or in the simulator.
+pub struct LocalTestbed {
+    /// The host of each node and the node's directory, in node order.
+    pub hosts: Vec<(Arc<dyn Host>, PathBuf)>,
+    /// The serializable description.
+    pub config: NetnsTestbedConfig,
+}
+
+impl Testbed for LocalTestbed {
+    fn nodes(&self) -> Vec<(Arc<dyn Host>, PathBuf)> {
+        self.hosts.clone()
+    }
+
+    fn injectors(&self) -> Injectors<'_> {
+        Injectors::Local(&self.config)
+    }
+
+    fn tear_down(&self, was_valid: bool) -> Vec<String> {
+        // The data is already in place, and is only useful for debugging a run that is not valid.
+        if was_valid {
+            self.hosts.iter().for_each(|(_, node)| remove_data(node));
+        }
+        Vec::new()
+    }
+
+    fn observer_address(&self) -> Option<IpAddr> {
+        Some(OBSERVER_ADDRESS.into())
+    }
+}
+
+impl LocalTestbed {
     /// Builds nodes with these names, each with a directory in `nodes_directory`, and waits until
     /// the network is fully connected. After an error, the kernel removes partial state along with
     /// the namespaces. Fails outside the run's namespaces.
@@ -73,7 +103,7 @@ impl Testbed {
         namespaces: Option<&TestNamespaces>,
         names: &[String],
         nodes_directory: &Path,
-    ) -> Result<Testbed> {
+    ) -> Result<LocalTestbed> {
         let namespaces = namespaces.context(NOT_INSIDE)?;
         let here = inode(Path::new("/proc/self/ns/net"))?;
         ensure!(
@@ -93,23 +123,23 @@ impl Testbed {
         hosts.iter().try_for_each(|host| host.in_network(disable_ipv6))?;
         ip::set_nodes_up(&config.nodes)?;
         wait_until_reachable(&config.nodes, &hosts)?;
-        Ok(Testbed::local(hosts, config))
+        Ok(LocalTestbed::new(hosts, config))
     }
 
-    /// Like [`Testbed::netns`], with the simulator's machines in place of namespaces. Fails
+    /// Like [`LocalTestbed::netns`], with the simulator's machines in place of namespaces. Fails
     /// outside the simulator.
-    pub fn supervised(names: &[String], nodes_directory: &Path) -> Result<Testbed> {
+    pub fn supervised(names: &[String], nodes_directory: &Path) -> Result<LocalTestbed> {
         request(&Request::Join(HARNESS_ADDRESS))
             .context("this process does not run under the supervisor")?;
         let nodes = nodes_of(names, nodes_directory)?;
         let config = NetnsTestbedConfig { identity: identity_of(&[])?, nodes, is_supervised: true };
-        Ok(Testbed::local(local_hosts(&config)?, config))
+        Ok(LocalTestbed::new(local_hosts(&config)?, config))
     }
 
-    fn local(hosts: Vec<LocalHost>, config: NetnsTestbedConfig) -> Testbed {
+    fn new(hosts: Vec<LocalHost>, config: NetnsTestbedConfig) -> LocalTestbed {
         let directories = config.nodes.iter().map(|node| node.directory.clone());
         let hosts = hosts.into_iter().map(|host| Arc::new(host) as Arc<dyn Host>);
-        Testbed { hosts: hosts.zip(directories).collect(), netns: Some(config), machines: None }
+        LocalTestbed { hosts: hosts.zip(directories).collect(), config }
     }
 }
 

@@ -8,8 +8,7 @@ use serde::{Deserialize, Serialize};
 /// A node of a testbed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TestbedNode {
-    /// The node's name, such as `n1`. In [`crate::Testbed::netns`], also the name of its network
-    /// namespace.
+    /// The node's name, such as `n1`. On this machine, also the name of its network namespace.
     pub name: String,
     /// The address at which peers and clients reach it.
     pub address: IpAddr,

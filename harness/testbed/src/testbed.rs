@@ -1,6 +1,7 @@
 //! [`Testbed`]: the machines of a run, of any kind.
 
 use std::io::ErrorKind;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,57 +11,115 @@ use labrys_host::Host;
 
 use crate::disks::DATA_DIRECTORIES;
 use crate::ssh::all;
-use crate::{LocalHost, NetnsTestbedConfig, SshTestbed};
+use crate::{LocalHost, NetnsTestbedConfig, RemotePrograms, SshTestbed};
 
-/// The machines of a run.
-pub struct Testbed {
-    /// The host of each node and the node's directory on it, in node order.
-    pub hosts: Vec<(Arc<dyn Host>, PathBuf)>,
-    /// The network namespaces, if the nodes run on this machine.
-    pub netns: Option<NetnsTestbedConfig>,
-    /// Remote machines with agents. In an attached cluster, the agents only inject faults.
-    pub machines: Option<SshTestbed>,
-}
+/// The machines of a run. [`labrys_config::Capabilities`] says what a testbed can do before it is
+/// built.
+pub trait Testbed: Send + Sync {
+    /// Returns the host of each node and the node's directory on it, in node order.
+    fn nodes(&self) -> Vec<(Arc<dyn Host>, PathBuf)>;
 
-impl Testbed {
-    /// Puts a node on each of these machines.
-    pub fn ssh(machines: SshTestbed) -> Testbed {
-        let directories = machines.config.nodes.iter().map(|node| node.directory.clone());
-        let hosts = machines.hosts().into_iter().zip(directories).collect();
-        Testbed { hosts, netns: None, machines: Some(machines) }
+    /// Returns what applies the faults.
+    fn injectors(&self) -> Injectors<'_>;
+
+    /// Collects the nodes' files and cleans up the machines. Call it after the nodes have stopped.
+    /// The nodes' data directories are kept only if the run was not valid.
+    ///
+    /// Returns warnings, which do not affect the verdict.
+    fn tear_down(&self, was_valid: bool) -> Vec<String>;
+
+    /// Returns the hosts that have the nodes' log files; none if they are out of reach.
+    fn log_hosts(&self) -> Vec<Arc<dyn Host>> {
+        self.nodes().into_iter().map(|(host, _)| host).collect()
     }
 
-    /// Attaches to a running cluster, whose nodes Labrys neither starts nor stops.
-    ///
-    /// Commands that inspect the nodes run on this machine, under `directory`. `machines` are for
-    /// faults.
-    pub fn attached(
+    /// Returns where each node has its programs, if they were uploaded.
+    fn uploaded_programs(&self) -> Vec<RemotePrograms> {
+        Vec::new()
+    }
+
+    /// Returns a source address that faults on client links do not affect, if there is one.
+    fn observer_address(&self) -> Option<IpAddr> {
+        None
+    }
+
+    /// Returns the remote machines, which a run may lose.
+    fn machines(&self) -> Option<&SshTestbed> {
+        match self.injectors() {
+            Injectors::Agents(machines) => Some(machines),
+            Injectors::Local(_) | Injectors::None => None,
+        }
+    }
+}
+
+/// What applies the faults of a testbed.
+pub enum Injectors<'a> {
+    /// A nemesis process on this machine, which recreates the hosts from this description.
+    Local(&'a NetnsTestbedConfig),
+    /// An agent on each machine.
+    Agents(&'a SshTestbed),
+    /// Nothing, because only clients can reach the cluster.
+    None,
+}
+
+impl Testbed for SshTestbed {
+    fn nodes(&self) -> Vec<(Arc<dyn Host>, PathBuf)> {
+        let directories = self.config.nodes.iter().map(|node| node.directory.clone());
+        self.hosts().into_iter().zip(directories).collect()
+    }
+
+    fn injectors(&self) -> Injectors<'_> {
+        Injectors::Agents(self)
+    }
+
+    fn tear_down(&self, was_valid: bool) -> Vec<String> {
+        self.finish(!was_valid)
+    }
+
+    fn uploaded_programs(&self) -> Vec<RemotePrograms> {
+        self.programs()
+    }
+}
+
+/// A running cluster, whose nodes Labrys neither starts nor stops.
+pub struct AttachedTestbed {
+    nodes: Vec<(Arc<dyn Host>, PathBuf)>,
+    /// Their agents only inject faults and read logs.
+    machines: Option<SshTestbed>,
+}
+
+impl AttachedTestbed {
+    /// Attaches to a cluster. Commands that inspect its nodes run on this machine, under
+    /// `directory`.
+    pub fn new(
         inventory: &Inventory,
         directory: &Path,
         machines: Option<SshTestbed>,
-    ) -> Result<Testbed> {
+    ) -> Result<AttachedTestbed> {
         let host = |machine: &Machine| {
             let directory = directory.join(&machine.name);
             let host = LocalHost::of_this_machine(&machine.name, machine.ip_address()?, &directory);
             Ok((Arc::new(host.map_err(|error| error.to_string())?) as Arc<dyn Host>, directory))
         };
-        let hosts = all(inventory.machines.iter().map(host))?;
-        Ok(Testbed { hosts, machines, netns: None })
+        Ok(AttachedTestbed { nodes: all(inventory.machines.iter().map(host))?, machines })
+    }
+}
+
+impl Testbed for AttachedTestbed {
+    fn nodes(&self) -> Vec<(Arc<dyn Host>, PathBuf)> {
+        self.nodes.clone()
     }
 
-    /// Collects the nodes' files and cleans up the machines. Call it after the nodes have stopped.
-    /// The nodes' data directories are kept only if `was_valid` is false, that is, if the run did
-    /// not pass.
-    ///
-    /// Returns warnings, which do not affect the verdict.
-    pub fn tear_down(&self, was_valid: bool) -> Vec<String> {
-        // Local data is already in place, and is only useful for debugging a run that is not valid.
-        if self.netns.is_some() && was_valid {
-            for (_, node) in &self.hosts {
-                remove_data(node);
-            }
-        }
-        self.machines.iter().flat_map(|machines| machines.finish(!was_valid)).collect()
+    fn injectors(&self) -> Injectors<'_> {
+        self.machines.as_ref().map_or(Injectors::None, Injectors::Agents)
+    }
+
+    fn tear_down(&self, was_valid: bool) -> Vec<String> {
+        self.machines.iter().flat_map(|machines| machines.tear_down(was_valid)).collect()
+    }
+
+    fn log_hosts(&self) -> Vec<Arc<dyn Host>> {
+        self.machines.iter().flat_map(SshTestbed::hosts).collect()
     }
 }
 

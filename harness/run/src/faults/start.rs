@@ -11,7 +11,7 @@ use labrys_history::MonotonicClock;
 use labrys_host::{FailpointCommands, NodeCommandName};
 use labrys_nemesis::View;
 use labrys_sort::InsertAll as _;
-use labrys_testbed::FaultLink;
+use labrys_testbed::{FaultLink, Injectors};
 
 use super::driver::{FaultDriver, NemesisSetup};
 use super::io_points::IoPoints;
@@ -61,26 +61,21 @@ pub(crate) fn start_nemesis(
         ..View::default()
     };
     let journal = directory.nemesis_journal();
-    let nemesis: Box<dyn FaultLink> =
-        match (&deployment.testbed.netns, &deployment.testbed.machines) {
-            (Some(testbed), _) => {
-                let setup = NemesisSetup {
-                    run_tag: deployment.run_tag.clone(),
-                    journal,
-                    testbed: testbed.clone(),
-                };
-                Box::new(
-                    NemesisProcess::start(
-                        &setup,
-                        &directory.nemesis_setup(),
-                        &directory.nemesis_log(),
-                    )
+    let nemesis: Box<dyn FaultLink> = match deployment.testbed.injectors() {
+        Injectors::Local(testbed) => {
+            let setup = NemesisSetup {
+                run_tag: deployment.run_tag.clone(),
+                journal,
+                testbed: testbed.clone(),
+            };
+            Box::new(
+                NemesisProcess::start(&setup, &directory.nemesis_setup(), &directory.nemesis_log())
                     .context("cannot start the nemesis process")?,
-                )
-            }
-            (None, Some(machines)) => Box::new(machines.agents(&deployment.run_tag)?),
-            (None, None) => return Ok(None),
-        };
+            )
+        }
+        Injectors::Agents(machines) => Box::new(machines.agents(&deployment.run_tag)?),
+        Injectors::None => return Ok(None),
+    };
     nemesis.request(Request::SetDaemons { daemons }).context("cannot configure the nemesis")?;
     let update_view = Arc::new(move |fault: &Fault, view: &mut View| {
         view.leaders = cluster.primaries();

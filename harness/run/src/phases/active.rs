@@ -116,7 +116,7 @@ impl<'a> ActiveRun<'a> {
             )?;
         }
         let hosts = config.has_machines().then(|| {
-            HostWatch::start(deployment.testbed.machines.as_ref(), recorder.clone(), stop.clone())
+            HostWatch::start(deployment.testbed.machines(), recorder.clone(), stop.clone())
         });
         commands.iter().try_for_each(|commands| commands.record_in(&recorder))?;
         let faults = start_nemesis(config, directory, deployment, schedule, clock)?;
@@ -396,7 +396,7 @@ impl<'a> ActiveRun<'a> {
     /// Records whether a process of an attached cluster has exited. Its status is not known, so a
     /// crash cannot be distinguished from a stop by an operator.
     pub fn record_external_exits(&self, deployment: &Deployment) -> Result<()> {
-        let Some(machines) = &deployment.testbed.machines else { return Ok(()) };
+        let Some(machines) = deployment.testbed.machines() else { return Ok(()) };
         // This also waits until it is known whether each machine is still there.
         let nodes = tokio::task::block_in_place(|| machines.vanished())?.join(", ");
         if machines.config.inventory.process.is_none() {

@@ -188,12 +188,8 @@ fn attribute_to_lost_host(deployment: &Deployment, result: Result<Ran>) -> Resul
     /// An older outage of a machine does not explain an unknown verdict. A series repeats the runs
     /// that it blames on a machine, so too long a window would hide a system that hangs.
     const RECENT: Duration = Duration::from_secs(120);
-    let outages = deployment
-        .testbed
-        .machines
-        .as_ref()
-        .map(|machines| machines.outages()())
-        .unwrap_or_default();
+    let outages =
+        deployment.testbed.machines().map(|machines| machines.outages()()).unwrap_or_default();
     let is_explained = |verdict: &Verdict| {
         // Repeating the seed could hide a bug.
         let may_be_bug = verdict.checks.iter().any(|check| {
@@ -213,10 +209,10 @@ fn attribute_to_lost_host(deployment: &Deployment, result: Result<Ran>) -> Resul
                 && outcome.verdict.validity.is_unknown()
                 && outcome.stopped_early.is_none() =>
         {
-            Err(blame_lost_host(&deployment.testbed, anyhow!("the verdict is unknown")))
+            Err(blame_lost_host(&*deployment.testbed, anyhow!("the verdict is unknown")))
         }
         Err(error) if ErrorKind::of(&error) != ErrorKind::Usage => {
-            Err(blame_lost_host(&deployment.testbed, error))
+            Err(blame_lost_host(&*deployment.testbed, error))
         }
         result => result,
     }
@@ -258,7 +254,7 @@ async fn record_or_salvage(deployment: &mut Deployment, test: Test<'_>) -> Resul
     match record(&mut active, deployment, test).await {
         Err(error) if ErrorKind::of(&error) != ErrorKind::Usage => {
             tokio::task::block_in_place(|| {
-                deployment.testbed.machines.iter().for_each(|machines| machines.settle())
+                deployment.testbed.machines().iter().for_each(|machines| machines.settle())
             });
             let closed = active.abandon(&error).await;
             let warnings = closed

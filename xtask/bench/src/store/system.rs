@@ -9,7 +9,7 @@ use labrys_catalog::clients::{ClusterSettings, NodeStatus};
 use labrys_catalog::system::{System as Described, find_program};
 use labrys_host::Host;
 use labrys_run::under_test::Cluster as Nodes;
-use labrys_testbed::Testbed;
+use labrys_testbed::LocalTestbed;
 use labrys_testbed::namespaces::TestNamespaces;
 
 use super::{ELECTION_TIMEOUT_MS, SEED};
@@ -45,7 +45,7 @@ impl System {
 
 /// The testbed on which the clusters run, one after the other.
 pub(super) struct Machines {
-    testbed: Testbed,
+    testbed: LocalTestbed,
     /// Holds the nodes' data. It is a new subdirectory, because the user's directory may hold other
     /// files.
     pub directory: PathBuf,
@@ -62,7 +62,7 @@ impl Machines {
         let directory = tempfile::Builder::new().prefix("bench-").tempdir_in(&parent)?.keep();
         let names = labrys_config::inventory::numbered_names(count);
         Ok(Machines {
-            testbed: Testbed::netns(Some(namespaces), &names, &directory.join("hosts"))?,
+            testbed: LocalTestbed::netns(Some(namespaces), &names, &directory.join("hosts"))?,
             directory,
         })
     }
