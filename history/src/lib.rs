@@ -63,7 +63,7 @@ pub use completions::FOUND;
 pub use edn::with_keywords;
 pub use event::{Details, Draft, Event, EventKind, Process};
 pub use formats::Format;
-pub use formats::csv::NULL_WORDS;
+pub use formats::csv::{BOOLEAN_WORDS, NULL_WORDS};
 pub use formats::table::Table;
 pub use functions::{FUNCTIONS, MicroOp, is_read, is_update, only_returns};
 pub use history::{Completion, History, Operation};

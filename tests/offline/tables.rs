@@ -2,6 +2,8 @@
 
 use labrys_history::{History, ReadError, ReadOptions, read_bytes};
 
+use crate::common::{USAGE, run};
+
 const CLEAN: &str =
     "client,op,value,result,start,end\n0,write,é,,0,10\n0,write,8,,20,30\n1,read,,é,40,50\n";
 
@@ -51,4 +53,20 @@ fn a_row_is_never_skipped_as_a_title_and_errors_keep_their_lines() {
     assert!(
         error(format!("Title\n\n{CLEAN}Total,3\n")).starts_with("h.csv:7:1: expected a row of 6")
     );
+}
+
+#[test]
+fn the_numbers_and_booleans_of_a_spreadsheet_are_refused_for_their_cause() {
+    let directory = tempfile::tempdir().unwrap();
+    for (table, cause) in [
+        ("op;value;start;end\nwrite;7;0,5;1,5\n", "decimal comma"),
+        ("op,value,start,end\nwrite,7,\"0,5\",\"1.000,5\"\n", "decimal comma"),
+        ("op,value,start,end\nwrite,7,0,5,1,5\n", "decimal comma"),
+        ("op;value;result;start;end\nwrite;7;;0;1\ncas;[7,8];TRUE;2;3\n", "true and false"),
+        ("op;value;result;start;end\nadd;7;;0;1\ncontains;7;TRUE;2;3\n", "true or false"),
+        ("op;value;start;end\nwrite;TRUE;0;1\ncas;[true,false];2;3\n", "true and false"),
+    ] {
+        std::fs::write(directory.path().join("h.csv"), table).unwrap();
+        run(directory.path(), "check h.csv").expect_code(USAGE).expect_words(&[cause]);
+    }
 }

@@ -53,7 +53,8 @@ impl<'a> Parser<'a> {
     pub(crate) fn omission_since(&self, start: usize) -> Option<Diagnostic> {
         let offset = self.omission.filter(|offset| *offset >= start)?;
         let message = "expected the whole value of a successful operation, but Clojure has not \
-            printed this part. Convert a Java array with `vec`, and set `*print-length*` to nil";
+            printed this part. Convert a Java array with `vec`, and set `*print-length*` and \
+            `*print-level*` to nil";
         Some(Diagnostic::new(offset, message))
     }
 
@@ -349,6 +350,12 @@ impl<'a> Parser<'a> {
                 Ok(Value::tagged("var", self.value(inside)?))
             }
             Some(b'<') => self.unreadable_object(),
+            // Clojure prints a lone `#` for a collection below `*print-level*`.
+            Some(&next) if atom::is_blank(next) || b")]}".contains(&next) => {
+                self.omission = Some(self.offset);
+                self.take();
+                Ok(Value::Symbol("#".into()))
+            }
             _ => self.tagged(depth),
         }
     }

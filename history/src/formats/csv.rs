@@ -14,6 +14,33 @@ use crate::{Column, MAX_DEPTH, OpenCell, Value};
 /// The spellings of null in SQL, Clojure, Python, Go and PostgreSQL's COPY.
 pub const NULL_WORDS: [&str; 5] = ["NULL", "nil", "None", "<nil>", r"\N"];
 
+/// How spreadsheets and Python write a boolean. In data these are texts, which a system may store.
+pub const BOOLEAN_WORDS: [&str; 4] = ["TRUE", "FALSE", "True", "False"];
+
+/// Notices a table in which a spreadsheet has changed `true` to `TRUE`, but not within brackets.
+#[derive(Default)]
+struct Booleans {
+    has_word: bool,
+    has_nested: bool,
+}
+
+impl Booleans {
+    fn add(&mut self, value: &Value) -> Result<(), String> {
+        fn has_boolean(value: &Value) -> bool {
+            matches!(value, Value::Bool(_))
+                || value.as_sequence().is_some_and(|elements| elements.iter().any(has_boolean))
+        }
+        self.has_word |= value.as_text().is_some_and(|text| BOOLEAN_WORDS.contains(&text));
+        self.has_nested |= value.as_sequence().is_some() && has_boolean(value);
+        if self.has_word && self.has_nested {
+            return Err("the table has cells like TRUE, which is a text, and like [true], which \
+                        holds a boolean. Write booleans as true and false"
+                .to_owned());
+        }
+        Ok(())
+    }
+}
+
 fn occurrences(line: &[u8], separator: u8) -> usize {
     memchr::memchr_iter(separator, line).count()
 }
@@ -33,6 +60,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let mut interpreter = Interpreter::new(Format::Csv, reader.options, reader.used);
     let mut row = StringRecord::new();
     let mut has_integers = vec![None; header.len()];
+    let mut booleans = Booleans::default();
     let mut widest_bytes = 0;
     let mut last_row = None;
     while table.read_record(&mut row).map_err(|error| diagnostic(&error, start))? {
@@ -40,7 +68,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
         if row.iter().all(|cell| cell.trim().is_empty()) {
             continue;
         }
-        check_shape(&row, &header, offset)?;
+        check_shape(&row, &header, separator, offset)?;
         check_quotes(&row, separator, offset)?;
         let mut error = |message| reader.refuse(offset, message);
         let mut record = Record::default();
@@ -49,6 +77,9 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
         {
             let role = interpreter.role(name);
             let value = read_cell_as(cell, role).map_err(&mut error)?;
+            if role.is_some_and(Role::is_data) {
+                booleans.add(&value).map_err(&mut error)?;
+            }
             let is_integer = matches!(value, Value::Int(_));
             if matches!(role, Some(Role::Key | Role::Value))
                 && value.as_int().is_some()
@@ -106,7 +137,7 @@ fn read_cell_as(cell: &str, role: Option<Role>) -> Result<Value, String> {
              and a value is nested at most {MAX_DEPTH} deep",
             visible(cell)
         )),
-        Value::String(_) if !is_data && matches!(cell, "True" | "TRUE" | "False" | "FALSE") => {
+        Value::String(_) if !is_data && BOOLEAN_WORDS.contains(&cell) => {
             Ok(Value::Bool(cell.starts_with('T')))
         }
         value => Ok(value),
@@ -148,9 +179,20 @@ fn check_quotes(row: &StringRecord, separator: u8, offset: usize) -> Result<(), 
 }
 
 /// Fails unless `row` has a cell for each column, and is no header itself.
-fn check_shape(row: &StringRecord, header: &StringRecord, offset: usize) -> Result<(), Diagnostic> {
+fn check_shape(
+    row: &StringRecord,
+    header: &StringRecord,
+    separator: u8,
+    offset: usize,
+) -> Result<(), Diagnostic> {
     let message = if row.len() != header.len() {
-        format!("expected a row of {} cells, as the header has, found {}", header.len(), row.len())
+        let advice = if separator == b',' && row.len() > header.len() {
+            ". A cell with a comma needs quotes, and a decimal comma must be a point"
+        } else {
+            ""
+        };
+        let (expected, found) = (header.len(), row.len());
+        format!("expected a row of {expected} cells, as the header has, found {found}{advice}")
     } else if row.iter().map(str::trim).eq(header) {
         "expected a row, found the header again. If the file consists of several tables, check \
          those with --files joined"

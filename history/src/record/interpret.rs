@@ -232,7 +232,16 @@ impl Record {
     fn take_time(&mut self, role: Role) -> Result<Option<(Time, bool)>, String> {
         let Some(value) = self.take(role) else { return Ok(None) };
         let time = Time::of(&value).ok_or_else(|| {
-            format!("expected in `{}` {}, found {}", role.name(), times::EXPECTED, visible(&value))
+            let is_number = |text: &str| text.replace([',', '.'], "").parse::<f64>().is_ok();
+            let advice = match value.as_text() {
+                Some(text) if text.contains(',') && is_number(text) => {
+                    ". Write numbers with a decimal point instead of a decimal comma, and without \
+                     separators of thousands"
+                }
+                Some(_) | None => "",
+            };
+            let found = visible(&value);
+            format!("expected in `{}` {}, found {found}{advice}", role.name(), times::EXPECTED)
         })?;
         Ok(time.map(|time| match (self.units_ns[role as usize], times::has_unit(&value)) {
             (unit_ns @ 1.., false) => (Time::Whole(time.in_ns(unit_ns.into())), true),

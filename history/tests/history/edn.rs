@@ -110,7 +110,7 @@ fn what_clojure_prints_for_equal_values_is_read_as_one_value() {
 
 #[test]
 fn a_value_that_was_not_printed_whole_is_refused_where_a_model_would_compare_it() {
-    for value in [r#"#object["[B" 0x894858 "[B@894858"]"#, "[1 2 ...]"] {
+    for value in [r#"#object["[B" 0x894858 "[B@894858"]"#, "[1 2 ...]", "[1 #]", "#"] {
         let edn = format!(
             "{{:process :nemesis :type :info :f [:a :kill] :value {value}}}\n\
              {{:process 0 :type :invoke :f :read :value nil}}\n\

@@ -401,6 +401,14 @@ impl<'h> Ignored<'h> {
             Ignored::Result(value) if f == "cas" => Some(Remedy::Outcome(code(value).into(), None)),
             Ignored::Result(_) => and_get(f, model),
         };
+        let is_boolean_word = |text: &str| labrys_history::BOOLEAN_WORDS.contains(&text);
+        let other = match self {
+            Ignored::Result(value) if value.as_text().is_some_and(is_boolean_word) => format!(
+                " It is a text: spreadsheets and Python write a boolean so. Write true and false in \
+                 lower case.{other}"
+            ),
+            Ignored::Result(_) | Ignored::Argument(_) => other,
+        };
         let message = match self {
             Ignored::Argument(value) => format!(
                 "this {f} has the argument {value}, which the model {name} would ignore.{other} \
