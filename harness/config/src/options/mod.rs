@@ -671,6 +671,9 @@ fn closest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
 /// If `error` points at an unknown top-level key of a campaign file, returns a message with the
 /// closest option. Serde's own message would list every option.
 fn unknown_key(text: &str, error: &toml::de::Error) -> Option<String> {
+    if let Some(step) = crate::files::renamed_key(text, error) {
+        return Some(step);
+    }
     let span = error.span()?;
     let key = text.get(span.clone())?;
     let defaults = toml::Table::try_from(TestConfig::defaults()).ok()?;
