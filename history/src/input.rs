@@ -97,6 +97,25 @@ impl Input {
         Ok(input)
     }
 
+    /// Returns the name and the text of each file, if one of them was a pipe. Otherwise they can
+    /// be loaded again, and this returns nothing.
+    #[must_use]
+    pub fn piped_texts(&self) -> Vec<(&Path, &[u8])> {
+        if !self.is_piped {
+            return Vec::new();
+        }
+        self.files.iter().map(|file| (&*file.name, &self.text[file.range.clone()])).collect()
+    }
+
+    /// Adds one of the [texts](Input::piped_texts) of another input.
+    ///
+    /// # Errors
+    /// Fails if that input would have refused the text.
+    pub fn push_piped(&mut self, name: &Path, text: Vec<u8>) -> Result<(), ReadError> {
+        self.is_piped = true;
+        self.push(text, name)
+    }
+
     /// Returns the text of all files.
     #[must_use]
     pub fn text(&self) -> &[u8] {

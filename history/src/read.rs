@@ -408,6 +408,7 @@ impl<'a> Reader<'a> {
     /// Orders the pushed events, and normalizes them for the models.
     fn finish(&mut self, format: Format) -> Result<OrderBy, Diagnostic> {
         self.source.format = Some(format);
+        self.source.is_jepsen = format.is_jepsen();
         let embedded =
             self.source.extract(if self.has_details { &mut self.raw.events } else { &mut [] });
         if self.has_details && !self.is_verbatim && !format.has_records() {

@@ -8,6 +8,9 @@ use crate::{Event, Format, History, Notation, OpenCell, OrderBy, Text, Value};
 pub struct Source {
     /// The format of the file.
     pub format: Option<Format>,
+    /// Whether Jepsen's conventions hold, as they do in its formats and in what was converted from
+    /// them. For example, values of different types are then different.
+    pub is_jepsen: bool,
     /// The initial value, if the file states it.
     pub initial: Option<Value>,
     /// Number of events without a time. Their position is used instead.
@@ -80,14 +83,16 @@ impl History {
     }
 
     /// Stores the history's `Source` as an extra field of its first operation, so that a file
-    /// written from this history gets the same verdict.
+    /// in the format `target` gets the same verdict.
     #[must_use]
-    pub fn with_embedded_source(self) -> History {
+    pub fn with_embedded_source(self, target: Format) -> History {
         let source = self.source();
         let clients = || self.events().iter().filter(|event| event.process.is_client());
         let flag = |is_set: bool| is_set.then_some(Value::Bool(true));
         let omissions = Value::Vector(source.omissions.iter().map(Value::string).collect());
+        let changes_conventions = source.is_jepsen != target.is_jepsen();
         let fields = [
+            ("jepsen", changes_conventions.then_some(Value::Bool(source.is_jepsen))),
             ("initial", source.initial.clone()),
             ("ordered-by-time", flag(self.order_by() == OrderBy::Time)),
             ("lacks-real-time", flag(source.lacks_real_time)),
@@ -128,6 +133,9 @@ impl Source {
         for event in events {
             let Some(stored) = event.take_field(FIELD) else { continue };
             self.initial = self.initial.take().or_else(|| stored.get("initial").cloned());
+            if let Some(&Value::Bool(is_jepsen)) = stored.get("jepsen") {
+                self.is_jepsen = is_jepsen;
+            }
             self.lacks_real_time |= stored.get("lacks-real-time").is_some();
             self.lacks_time_unit |= stored.get("lacks-time-unit").is_some();
             self.lacks_clients |= stored.get("lacks-clients").is_some();

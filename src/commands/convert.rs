@@ -6,13 +6,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, bail, ensure};
-use labrys_history::{Format, History, ReadOptions, ReadReport, read_history, write_history};
-use labrys_import::allocator::confine;
-use labrys_import::memory::memory_budget_bytes;
+use labrys_history::{Format, History, ReadOptions, ReadReport, write_history};
 
 use crate::commands::format_named;
-use crate::commands::reading::Reading;
-use crate::exit::{ENVIRONMENT, Failure, Outcome, USAGE};
+use crate::commands::reading::{Reading, read_within_memory};
+use crate::exit::{ENVIRONMENT, Failure, Outcome};
 
 const EXAMPLES: &str = "Examples:
   labrys convert history.jsonl history.edn                    for Knossos, Elle and elle-cli
@@ -55,13 +53,7 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> Outcome {
     let format = format_of_target(arguments).map_err(Failure::usage)?;
     let target = Target::of(arguments).map_err(Failure::usage)?;
-    let exceeded = || {
-        let source = arguments.source.display();
-        eprintln!("labrys: {source}: reading it needs more than half of this machine's memory");
-        std::process::exit(USAGE.into())
-    };
-    let report =
-        confine(memory_budget_bytes(), exceeded, || read(arguments)).map_err(Failure::usage)?;
+    let report = read(arguments, format).map_err(Failure::usage)?;
     for warning in &report.warnings {
         warning!("{warning}");
     }
@@ -102,14 +94,10 @@ fn format_of_target(arguments: &Arguments) -> anyhow::Result<Format> {
     Ok(format)
 }
 
-fn read(arguments: &Arguments) -> anyhow::Result<ReadReport> {
-    let mut options = ReadOptions {
-        format: arguments.from,
-        memory_limit_bytes: Some(memory_budget_bytes()),
-        ..ReadOptions::default()
-    };
+fn read(arguments: &Arguments, target: Format) -> anyhow::Result<ReadReport> {
+    let mut options = ReadOptions { format: arguments.from, ..ReadOptions::default() };
     arguments.reading.apply(&mut options);
-    let report = read_history(&arguments.source, &options)?;
+    let report = read_within_memory(&arguments.source, options)?;
     // The other formats would have nil in its place.
     labrys_import::require_parts(&report.history)
         .map_err(|error| anyhow!("{}: {error}", arguments.source.display()))?;
@@ -119,7 +107,7 @@ fn read(arguments: &Arguments) -> anyhow::Result<ReadReport> {
          time",
         arguments.source.display()
     );
-    Ok(ReadReport { history: report.history.with_embedded_source(), ..report })
+    Ok(ReadReport { history: report.history.with_embedded_source(target), ..report })
 }
 
 /// The destination of the history.

@@ -1,7 +1,18 @@
-//! The options of `check` and `convert` that say how to read a file.
+//! How commands read a history: the options of `check` and `convert`, and the limit on memory of
+//! those without `--memory-limit`.
 
+use std::path::Path;
+
+use anyhow::anyhow;
 use labrys_checker::models_with_field;
-use labrys_history::{FUNCTIONS, OrderBy, Outcome, ReadOptions, TRANSACTION_ORDER, is_field_name};
+use labrys_history::{
+    FUNCTIONS, OrderBy, Outcome, ReadError, ReadOptions, ReadReport, TRANSACTION_ORDER,
+    is_field_name, read_history,
+};
+use labrys_import::allocator::confine;
+use labrys_import::memory::memory_budget_bytes;
+
+use crate::exit::USAGE;
 
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Reading the file")]
@@ -61,6 +72,26 @@ impl Reading {
         options.ignore_fields.extend(self.ignore_field.iter().cloned());
         options.functions.extend(self.function.iter().cloned());
         options.outcomes.extend(self.outcome.iter().cloned());
+    }
+}
+
+/// Reads a history within half of the machine's memory. If its text fits but its events do not,
+/// ends the process with a usage error.
+pub fn read_within_memory(file: &Path, options: ReadOptions) -> anyhow::Result<ReadReport> {
+    let limit_bytes = memory_budget_bytes();
+    let too_large = format!(
+        "{}: reading it needs more than the limit of {} MiB, which is half of the available memory",
+        file.display(),
+        limit_bytes >> 20
+    );
+    let exceeded = || {
+        eprintln!("labrys: {too_large}");
+        std::process::exit(USAGE.into())
+    };
+    let options = ReadOptions { memory_limit_bytes: Some(limit_bytes), ..options };
+    match confine(limit_bytes, exceeded, || read_history(file, &options)) {
+        Err(ReadError::TooLarge { .. }) => Err(anyhow!(too_large)),
+        read => Ok(read?),
     }
 }
 

@@ -75,7 +75,15 @@ fn a_converted_history_has_the_same_verdict() {
     // event order can express.
     let touching = "client,op,value,start,end\n0,write,1,0,10\n0,read,1,10,20\n1,write,2,0,10\n\
         1,read,2,10,20\n0,read,1,30,40\n";
-    for (text, code) in [(foreign, 2), (recorded, 2), (initial, 0), (touching, 0)] {
+    // Clojure prints each value with its type. Other programs may spell one in two ways.
+    let typed = "{:type :invoke, :f :write, :process 0, :value :a}\n\
+        {:type :ok, :f :write, :process 0, :value :a}\n\
+        {:type :invoke, :f :read, :process 0}{:type :ok, :f :read, :process 0, :value \"a\"}";
+    let untyped = r#"[{"op":"write","value":1,"start":0,"end":1},
+        {"op":"read","result":"1","start":2,"end":3}]"#;
+    for (text, code) in
+        [(foreign, 2), (recorded, 2), (initial, 0), (touching, 0), (typed, 1), (untyped, 2)]
+    {
         fs::write(directory.join("a"), text).unwrap();
         let formats = ["jsonl", "edn", "jsonl", "edn", "jsonl"];
         for (format, [from, to]) in

@@ -1,4 +1,4 @@
-//! The limits on size and nesting of what `labrys check` reads. Each command runs under caps on its
+//! The limits on size and nesting of the histories that commands read. Each runs under caps on its
 //! memory and its processor time, at which the kernel would end it.
 
 use std::fs;
@@ -10,7 +10,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use labrys_prerequisites::requires;
 
-use crate::common::{Finished, INVALID, UNKNOWN, USAGE, binary, finish, names_in};
+use crate::common::{Finished, INVALID, UNKNOWN, USAGE, finish, names_in, path_with_labrys};
 
 const LIMIT_MIB: usize = 16;
 
@@ -20,10 +20,15 @@ const PROGRAM_MIB: usize = 32;
 const STALE: &str = "op,value,result,start,end\nwrite,7,,0,10\nwrite,8,,20,30\nread,,7,40,50\n";
 
 fn check(directory: &Path, arguments: &str) -> Finished {
+    capped(directory, &format!("labrys check --memory-limit={LIMIT_MIB} {arguments}"))
+}
+
+/// Runs a line of the shell, in which `labrys` is the program.
+fn capped(directory: &Path, line: &str) -> Finished {
     let cap_bytes = (LIMIT_MIB + LIMIT_MIB / 4 + PROGRAM_MIB) << 20;
     let mut command = Command::new("prlimit");
-    command.args([&format!("--data={cap_bytes}"), "--cpu=20", "--core=0"]).arg(binary("labrys"));
-    command.args(["check", &format!("--memory-limit={LIMIT_MIB}")]).args(arguments.split(' '));
+    command.args([&format!("--data={cap_bytes}"), "--cpu=20", "--core=0"]);
+    command.args(["bash", "-c", line]).env("PATH", path_with_labrys());
     let temporary = directory.join("tmp");
     fs::create_dir_all(&temporary).unwrap();
     command.current_dir(directory).env("RAYON_NUM_THREADS", "2").env("TMPDIR", &temporary);
@@ -125,4 +130,66 @@ fn histories_above_the_limit_hide_no_violation_of_the_others() {
     assert_eq!(checked.stderr.matches("INVALID").count(), 2);
     assert!(fs::read_to_string(directory.join("j.xml")).unwrap().contains("all.tar/a"));
     check(directory, "b c").expect_one_clear_error(UNKNOWN, &["comparing the files"]);
+}
+
+#[requires("prlimit")]
+#[test]
+fn a_file_beside_a_jepsen_run_is_probed_within_the_limit() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let [(_, wide), ..] = with_value(&format!("[{}1]", "[1],".repeat(900_000)));
+    fs::create_dir(directory.join("run")).unwrap();
+    for (name, text) in [("jepsen.log", ""), ("a.json", "{}"), ("b.jsonl", &wide), ("c.csv", STALE)]
+    {
+        fs::write(directory.join("run").join(name), text).unwrap();
+    }
+    check(directory, "run --files separate").expect_code(INVALID).expect_words(&[
+        "b.jsonl: reading and checking it needs more",
+        "1 invalid, 0 unknown, 1 not",
+    ]);
+}
+
+#[requires("prlimit")]
+#[test]
+fn what_came_from_a_pipe_is_kept_when_a_part_exceeds_the_limit() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let read = |part: u32, value: &str| {
+        let event = |kind, value| {
+            format!(
+                r#"{{"process":0,"kind":"{kind}","f":"read","value":{value},"labrys-part":{part}}}"#
+            )
+        };
+        format!("{}\n{}\n", event("invoke", "null"), event("ok", value))
+    };
+    let wide = format!("[{}1]", "[1],".repeat(400_000));
+    let parts = [read(1, &wide), read(2, "8"), read(3, &wide), read(4, "9")];
+    fs::write(directory.join("h"), parts.concat()).unwrap();
+    for file in ["h", "- < <(cat h)", "<(cat h)"] {
+        let line = format!("--model register --allow-vacuous --initial @<(echo 8) --json {file}");
+        let rows = check(directory, &line).expect_code(INVALID).json();
+        let verdicts: Vec<_> = rows
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|row| row["verdict"]["validity"].as_str())
+            .collect();
+        assert_eq!(verdicts, [None, Some("valid"), None, Some("invalid")], "{file}");
+    }
+}
+
+#[requires("prlimit")]
+#[test]
+fn convert_and_report_read_within_half_of_the_memory() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let [(_, wide), ..] = with_value(&format!("[{}1]", "[1],".repeat(1_500_000)));
+    fs::create_dir(directory.join("run")).unwrap();
+    fs::write(directory.join("run/test.toml"), "seed = 1").unwrap();
+    for text in [wide, " ".repeat(10 << 20)] {
+        fs::write(directory.join("run/history.jsonl"), text + "\n").unwrap();
+        for line in ["labrys convert run/history.jsonl h.edn", "labrys report run"] {
+            capped(directory, line).expect_one_clear_error(USAGE, &["limit of 26 MiB"]);
+        }
+    }
 }

@@ -122,7 +122,8 @@ impl Check<'_> {
     ) -> Result<Content> {
         if let ReadError::SeveralParts { parts, .. } = &refused.error {
             let part = |number: &u32| Found {
-                part: Some((*number, Arc::clone(&refused.input))),
+                part: Some(*number),
+                input: Some(Arc::clone(&refused.input)),
                 ..found.clone()
             };
             return Ok(Content::Parts(parts.iter().map(part).collect()));

@@ -1,6 +1,6 @@
 //! The memory available to this process: the machine's, or less under a cgroup limit (a container,
-//! a CI job, a systemd unit). If the budget ignored cgroups, the OOM killer could end the process
-//! before it had used up its budget.
+//! a CI job, a systemd unit) or a `ulimit`. If the budget ignored these, the kernel could end the
+//! process before it had used up its budget.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 
 use procfs_core::process::MountInfos;
 use procfs_core::{FromRead as _, ProcessCGroups};
+use rustix::process::{Resource, getrlimit};
 
 /// The memory of a Mac, which has neither `/proc` nor cgroups.
 static MACOS_BYTES: LazyLock<Option<u64>> = LazyLock::new(|| {
@@ -15,11 +16,13 @@ static MACOS_BYTES: LazyLock<Option<u64>> = LazyLock::new(|| {
     String::from_utf8_lossy(&output.stdout).trim().parse().ok()
 });
 
-/// Returns half of the available memory, which is the minimum of `MemTotal` and all cgroup limits,
-/// or `hw.memsize` on macOS. Returns 1 GiB if none of these is known.
+/// Returns half of the available memory, which is the minimum of `MemTotal`, all cgroup limits and
+/// `ulimit -d` and `-v`. macOS has `hw.memsize` instead. Returns 1 GiB if none of these is known.
 pub fn memory_budget_bytes() -> usize {
     let read = |path: &Path| std::fs::read_to_string(path).ok();
     let available = if cfg!(target_os = "macos") { *MACOS_BYTES } else { available_bytes(&read) };
+    let limits = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
+    let available = limits.into_iter().flatten().chain(available).min();
     let bytes = available.map_or(2 << 30, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
     bytes / 2
 }

@@ -71,7 +71,7 @@ pub fn read(found: &Found, spec: &CheckSpec) -> Result<Result<Parsed, Box<Refuse
     let (sender, receiver) = mpsc::channel();
     let paths = &found.names;
     let files = found.files.clone();
-    let loaded = found.part.as_ref().map(|(_, input)| Arc::clone(input));
+    let loaded = found.input.clone();
     // The parsers recurse, and are tested with the 8 MiB stack of a main thread.
     std::thread::Builder::new().stack_size(8 << 20).spawn(move || {
         let input = loaded.map_or_else(|| Input::load(&files, &options).map(Arc::new), Ok);

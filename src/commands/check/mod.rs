@@ -65,8 +65,10 @@ pub(crate) struct Row {
 pub fn run(arguments: &Arguments) -> Outcome {
     let page = arguments.counterexamples.as_deref().map(|page| ("--counterexamples", page));
     let mut written = page.into_iter().chain(arguments.outputs.named());
-    let histories =
-        find(&arguments.paths, memory_limit_bytes(&arguments.spec(CheckSpec::default())));
+    let saved = arguments.saved_progress.as_deref().map(Progress::take).transpose()?;
+    let (mut progress, suites) = saved.unwrap_or_default();
+    progress.initial = arguments.load_initial(progress.initial).map_err(Failure::usage)?;
+    let histories = find_within_limit(arguments, &mut progress);
     let files =
         histories.iter().flat_map(|histories| &histories.found).flat_map(|found| &found.files);
     let inputs: Vec<PathBuf> =
@@ -79,7 +81,17 @@ pub fn run(arguments: &Arguments) -> Outcome {
     }
     Pipeline::run(&arguments.outputs, |pipeline| {
         let histories = histories.map_err(Failure::usage)?;
-        check_all(&histories, arguments, pipeline)
+        suites.into_iter().for_each(|suite| pipeline.add(suite));
+        check_all(&histories, arguments, progress, pipeline)
+    })
+}
+
+fn find_within_limit(arguments: &Arguments, progress: &mut Progress) -> anyhow::Result<Histories> {
+    let spec = arguments.spec(CheckSpec::default());
+    let mut probes = 0;
+    find(&arguments.paths, memory_limit_bytes(&spec), &mut |temporary, work| {
+        probes += 1;
+        progress.probe(probes - 1, hard_limit_bytes(&spec), temporary, work)
     })
 }
 
@@ -89,17 +101,24 @@ fn is_among(page: &Path, files: &[PathBuf]) -> bool {
     files.iter().any(|file| file.canonicalize().is_ok_and(|file| file == page))
 }
 
-fn check_all(all: &Histories, arguments: &Arguments, pipeline: &mut Pipeline<'_>) -> Outcome {
-    let saved = arguments.saved_progress.as_deref().map(Progress::take).transpose()?;
-    let (progress, suites) = saved.unwrap_or_default();
-    suites.into_iter().for_each(|suite| pipeline.add(suite));
+fn check_all(
+    all: &Histories,
+    arguments: &Arguments,
+    mut progress: Progress,
+    pipeline: &mut Pipeline<'_>,
+) -> Outcome {
     let found = &all.found;
     arguments.load_model().map_err(Failure::usage)?;
-    let histories = if arguments.files == Some(Files::Joined) {
+    let mut histories = if arguments.files == Some(Files::Joined) {
         vec![Found::joined(found)]
     } else {
         found.to_vec()
     };
+    if let Some(Step::Checking(position, _)) = progress.exceeded
+        && let Some(interrupted) = histories.get_mut(position)
+    {
+        interrupted.input = progress.input.take();
+    }
     if arguments.report.is_some() && histories.len() > 1 {
         let count = histories.len();
         return Err(Failure::usage(anyhow!(
@@ -128,8 +147,9 @@ fn check_all(all: &Histories, arguments: &Arguments, pipeline: &mut Pipeline<'_>
         let compare = || check.refuse_possible_parts(found);
         session.confined(Step::Comparing, "comparing the files", compare).map_err(Failure::of)?;
     }
-    for (position, found) in histories.iter().enumerate() {
-        session.check_and_show(position, found, histories.len() == 1);
+    let is_alone = histories.len() == 1;
+    for (position, found) in histories.into_iter().enumerate() {
+        session.check_and_show(position, &found, is_alone);
     }
     let rows = session.progress.finished;
     if arguments.json {
@@ -265,7 +285,9 @@ impl Session<'_, '_> {
         let checked = match checked {
             Ok(Content::Checked(checked)) => Ok(*checked),
             Ok(Content::Parts(parts)) => {
+                self.progress.input = parts.first().and_then(|part| part.input.clone());
                 parts.iter().for_each(|part| self.check_and_show(position, part, false));
+                self.progress.input = None;
                 return self.progress.divided.push(step);
             }
             Err(error) => Err(Failure::of(error)),

@@ -96,6 +96,14 @@ pub enum Files {
     Joined,
 }
 
+/// The argument of `--initial`.
+#[derive(Clone)]
+enum Initial {
+    /// A value in EDN.
+    Value(String),
+    File(String),
+}
+
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES, after_long_help = reference())]
 pub struct Arguments {
@@ -113,7 +121,9 @@ pub struct Arguments {
     /// [default: nil]. Without this option, a violation that another initial state could explain
     /// gives no verdict (exit code 2)
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true, value_parser = initial)]
-    initial: Option<String>,
+    initial: Option<Initial>,
+    #[arg(skip)]
+    loaded_initial: OnceLock<Arc<str>>,
     /// Isolation level of transactions, e.g. snapshot-isolation, or guarantee for single reads and
     /// writes, e.g. causal [default: strict-serializable for transactions, otherwise linearizable]
     #[arg(long, value_name = "LEVEL")]
@@ -244,6 +254,18 @@ impl Arguments {
         Ok(())
     }
 
+    /// Returns the value of `--initial` as EDN. Reads its file, unless an earlier process has done
+    /// that, and has `saved` the value.
+    pub fn load_initial(&self, saved: Option<Arc<str>>) -> anyhow::Result<Option<Arc<str>>> {
+        let value = match (saved, &self.initial) {
+            (_, None) => return Ok(None),
+            (Some(saved), Some(_)) => saved,
+            (None, Some(Initial::Value(value))) => value.as_str().into(),
+            (None, Some(Initial::File(file))) => read_initial(file).context("--initial")?.into(),
+        };
+        Ok(Some(Arc::clone(self.loaded_initial.get_or_init(|| value))))
+    }
+
     /// Returns the checkers of the program that was loaded.
     pub fn own_checkers(&self) -> &[Arc<dyn Checker>] {
         self.loaded.get().map_or(&[], |model| &model.checkers)
@@ -256,7 +278,7 @@ impl Arguments {
         let keeps_level = model.as_deref().is_none_or(has_levels) || model == stored.model;
         let mut spec = CheckSpec {
             model: model.or(stored.model),
-            initial: self.initial.clone().or(stored.initial),
+            initial: self.loaded_initial.get().map(ToString::to_string).or(stored.initial),
             consistency: self.consistency.clone().or(if keeps_level {
                 stored.consistency
             } else {
@@ -320,20 +342,27 @@ fn milliseconds(text: &str) -> Result<u64, humantime::DurationError> {
     Ok(u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX))
 }
 
-/// Returns the initial value as EDN. `@FILE` is replaced by the file's content, in JSON or EDN.
-fn initial(text: &str) -> anyhow::Result<String> {
-    let json = |text: &str| serde_json::from_slice::<Value>(&with_exact_numbers(text.as_bytes()));
-    let Some(file) = text.strip_prefix('@') else {
-        // As EDN, `{"x":1}` would map "x" to the keyword :1, and `null` would be a symbol.
-        if let Ok(value @ (Value::Nil | Value::Map(_) | Value::Vector(_))) = json(text) {
-            return Ok(value.to_string());
-        }
-        return Ok(match read_value(text).map_err(anyhow::Error::msg)? {
-            // The shell removes the quotes of `--initial "a"`.
-            Value::Symbol(word) if text != CheckSpec::UNKNOWN => Value::String(word).to_string(),
-            _ => text.to_owned(),
-        });
-    };
+fn json(text: &str) -> serde_json::Result<Value> {
+    serde_json::from_slice(&with_exact_numbers(text.as_bytes()))
+}
+
+fn initial(text: &str) -> Result<Initial, String> {
+    if let Some(file) = text.strip_prefix('@') {
+        return Ok(Initial::File(file.to_owned()));
+    }
+    // As EDN, `{"x":1}` would map "x" to the keyword :1, and `null` would be a symbol.
+    if let Ok(value @ (Value::Nil | Value::Map(_) | Value::Vector(_))) = json(text) {
+        return Ok(Initial::Value(value.to_string()));
+    }
+    Ok(Initial::Value(match read_value(text)? {
+        // The shell removes the quotes of `--initial "a"`.
+        Value::Symbol(word) if text != CheckSpec::UNKNOWN => Value::String(word).to_string(),
+        _ => text.to_owned(),
+    }))
+}
+
+/// Returns the JSON or EDN value in `file` as EDN.
+fn read_initial(file: &str) -> anyhow::Result<String> {
     /// A million keys with their values take about a third of this.
     const MAX_BYTES: u64 = 64 << 20;
     let read = || -> anyhow::Result<String> {

@@ -165,8 +165,8 @@ impl JepsenRun {
     pub(super) fn log_with_operations(&self, limit_bytes: usize) -> Option<&File> {
         let log = self.log.as_ref()?;
         let Ok(bytes) = read_start(log, limit_bytes) else { return Some(log) };
-        (bytes.len() > limit_bytes || String::from_utf8_lossy(&bytes).contains(":invoke"))
-            .then_some(log)
+        let has_invocation = || bytes.utf8_chunks().any(|text| text.valid().contains(":invoke"));
+        (bytes.len() > limit_bytes || has_invocation()).then_some(log)
     }
 
     /// Sets the model, the level and the total that the run was checked with, unless `spec` has its

@@ -40,9 +40,10 @@ pub struct Found {
     /// Its files. A run that ended before it wrote a history has none.
     pub files: Vec<File>,
     pub(crate) origin: Origin,
-    /// Its number, if it is one of several parts of its files, and their text. A pipe cannot be
-    /// read again.
-    pub(crate) part: Option<(u32, Arc<Input>)>,
+    /// Its number, if it is one of several parts of its files.
+    pub(crate) part: Option<u32>,
+    /// The text of its files, if that has been read already. A pipe cannot be read again.
+    pub input: Option<Arc<Input>>,
 }
 
 /// What wrote a history.
@@ -59,12 +60,12 @@ pub enum Origin {
 
 impl Found {
     fn single(file: File, origin: Origin) -> Found {
-        Found { names: vec![file.name.clone()], files: vec![file], origin, part: None }
+        Found { names: vec![file.name.clone()], files: vec![file], origin, part: None, input: None }
     }
 
     /// Returns its number, if it is one of several parts of its files.
     pub fn part(&self) -> Option<u32> {
-        self.part.as_ref().map(|(number, _)| *number)
+        self.part
     }
 
     /// Returns its name in messages.
@@ -83,6 +84,7 @@ impl Found {
             files: parts.iter().flat_map(|part| part.files.clone()).collect(),
             origin: parts[0].origin.clone(),
             part: None,
+            input: None,
         }
     }
 
@@ -115,12 +117,22 @@ impl Found {
 }
 
 /// The histories that the command line names.
-#[derive(Default)]
 pub struct Histories {
     /// In the order of the paths.
     pub found: Vec<Found>,
     /// The directories with the contents of archives, which are removed when this is dropped.
     extracted: Vec<TempDir>,
+}
+
+/// Performs a test of whether a file is a history. Returns `None` if that needs too much memory.
+/// Its first argument lists the temporary directories that exist meanwhile.
+pub type Probe<'a> = &'a mut dyn FnMut(&[PathBuf], &dyn Fn() -> bool) -> Option<bool>;
+
+/// The state of [`find`].
+struct Search<'a> {
+    found: Vec<Found>,
+    extracted: Vec<TempDir>,
+    probe: Probe<'a>,
     /// The limit on what is unpacked from one file.
     limit_bytes: usize,
     /// The directories and files that were seen, by their real paths.
@@ -131,24 +143,31 @@ pub struct Histories {
 
 /// Returns the named files, and the histories in the named directories and archives. A path may
 /// lead into an archive.
-pub fn find(paths: &[PathBuf], limit_bytes: usize) -> anyhow::Result<Histories> {
-    let mut histories = Histories { limit_bytes, ..Histories::default() };
+pub fn find(paths: &[PathBuf], limit_bytes: usize, probe: Probe<'_>) -> anyhow::Result<Histories> {
+    let mut search = Search {
+        found: Vec::new(),
+        extracted: Vec::new(),
+        probe,
+        limit_bytes,
+        visited: BTreeSet::new(),
+        has_jepsen_run: false,
+    };
     for path in paths {
         let file = match path.ancestors().find(|archive| archive::is_archive(archive)) {
             Some(archive) => {
-                let Some(directory) = histories.extract(&File::at(archive))? else { continue };
+                let Some(directory) = search.extract(&File::at(archive))? else { continue };
                 File { name: path.clone(), path: directory.path.join(path.strip_prefix(archive)?) }
             }
             None => File::at(path),
         };
         if file.path.is_dir() {
-            histories.add_directory(&file)?;
+            search.add_directory(&file)?;
         } else {
             let origin = origin_of(&file)?;
-            histories.found.push(Found::single(file, origin));
+            search.found.push(Found::single(file, origin));
         }
     }
-    Ok(histories)
+    Ok(Histories { found: search.found, extracted: search.extracted })
 }
 
 /// Returns the run that the named file is the history of.
@@ -170,9 +189,15 @@ fn origin_of(file: &File) -> anyhow::Result<Origin> {
 impl Histories {
     /// Returns the directories that are removed when this is dropped.
     pub fn temporary_directories(&self) -> Vec<PathBuf> {
-        self.extracted.iter().map(|directory| directory.path().to_owned()).collect()
+        paths_of(&self.extracted)
     }
+}
 
+fn paths_of(directories: &[TempDir]) -> Vec<PathBuf> {
+    directories.iter().map(|directory| directory.path().to_owned()).collect()
+}
+
+impl Search<'_> {
     /// Returns the directory with the contents of `archive`. If it is too large, adds it as a
     /// history that cannot be checked, so that the others still are.
     fn extract(&mut self, archive: &File) -> anyhow::Result<Option<File>> {
@@ -300,6 +325,7 @@ impl Histories {
                 files: Vec::new(),
                 origin: Origin::Jepsen(run.clone()),
                 part: None,
+                input: None,
             });
         }
         Ok(())
@@ -351,45 +377,55 @@ impl Histories {
             files,
             origin: Origin::EtcdReport,
             part: None,
+            input: None,
         });
         Ok(())
     }
 
     /// Returns whether a file that could be anything is a history.
-    fn has_operations(&self, file: &File) -> bool {
-        let options =
-            ReadOptions { memory_limit_bytes: Some(self.limit_bytes), ..ReadOptions::default() };
+    fn has_operations(&mut self, file: &File) -> bool {
         if plain_name(&file.path).starts_with("history") {
             return true;
         }
-        let input = match Input::load(std::slice::from_ref(file), &options) {
-            Ok(input) => input,
-            // Unless it is a log, it may hide a violation, so its check must say that it is too
-            // large.
-            Err(ReadError::TooLarge { .. }) => return !has_extension(&file.name, &LOGS),
-            Err(error) => return matches!(error, ReadError::NewerVersion { .. }),
-        };
-        let is_function =
-            |word: &str| word == "invoke" || FUNCTIONS.concat().contains(&&*word.to_lowercase());
-        match input.read(&options) {
-            Ok(read) => read.history.events().iter().any(|event| event.process.is_client()),
-            Err(
-                ReadError::Inconsistent { .. }
-                | ReadError::NewerVersion { .. }
-                | ReadError::SeveralParts { .. }
-                | ReadError::UnmatchedParts { .. },
-            ) => true,
-            Err(ReadError::Record { .. } | ReadError::UnknownFields { .. }) => {
-                crate::outline::Outline::of(input.text())
-                    .is_none_or(|outline| outline.words().any(is_function))
-            }
-            Err(
-                ReadError::Io { .. }
-                | ReadError::UnknownFormat { .. }
-                | ReadError::TooLarge { .. }
-                | ReadError::Malformed { .. },
-            ) => false,
+        let options =
+            ReadOptions { memory_limit_bytes: Some(self.limit_bytes), ..ReadOptions::default() };
+        (self.probe)(&paths_of(&self.extracted), &|| reads_as_history(file, &options))
+            .unwrap_or_else(|| may_be_large_history(file))
+    }
+}
+
+/// Unless a file that is too large is a log, it may hide a violation, so its check must say that it
+/// is too large.
+fn may_be_large_history(file: &File) -> bool {
+    !has_extension(&file.name, &LOGS)
+}
+
+fn reads_as_history(file: &File, options: &ReadOptions) -> bool {
+    let input = match Input::load(std::slice::from_ref(file), options) {
+        Ok(input) => input,
+        Err(ReadError::TooLarge { .. }) => return may_be_large_history(file),
+        Err(error) => return matches!(error, ReadError::NewerVersion { .. }),
+    };
+    let is_function =
+        |word: &str| word == "invoke" || FUNCTIONS.concat().contains(&&*word.to_lowercase());
+    match input.read(options) {
+        Ok(read) => read.history.events().iter().any(|event| event.process.is_client()),
+        Err(
+            ReadError::Inconsistent { .. }
+            | ReadError::NewerVersion { .. }
+            | ReadError::SeveralParts { .. }
+            | ReadError::UnmatchedParts { .. },
+        ) => true,
+        Err(ReadError::Record { .. } | ReadError::UnknownFields { .. }) => {
+            crate::outline::Outline::of(input.text())
+                .is_none_or(|outline| outline.words().any(is_function))
         }
+        Err(
+            ReadError::Io { .. }
+            | ReadError::UnknownFormat { .. }
+            | ReadError::TooLarge { .. }
+            | ReadError::Malformed { .. },
+        ) => false,
     }
 }
 

@@ -14,7 +14,7 @@ use labrys_checker::model::elements;
 use labrys_checker::spec::{Compare, NilRead};
 use labrys_checker::verdict::{CheckVerdict, Reading, UnknownKind, Validity, Verdict};
 use labrys_checker::{CheckError, CheckSpec, Context, Question, rewrite};
-use labrys_history::{Format, History, Notation, OrderBy, Value};
+use labrys_history::{History, Notation, OrderBy, Value};
 
 use super::{clocks, codes, passes, spellings, timeouts};
 
@@ -101,7 +101,7 @@ impl Readings<'_> {
             (spec.initial, initial) = (Some(CheckSpec::UNKNOWN.to_owned()), Initial::Unknown);
         }
         // Knossos has no lists, and for Elle nil is the empty list.
-        let may_lack_results = source.format.is_some_and(Format::is_jepsen)
+        let may_lack_results = source.is_jepsen
             && !self.question.is_run
             && !is_empty(&initial)
             && self.question.model() != Some(DataModel::ListAppend.declaration());
@@ -209,7 +209,7 @@ pub(super) fn is_comparison_open(history: &History, spec: &CheckSpec, question: 
     spec.compare.is_none()
         && question.model().is_some()
         && !question.is_run
-        && !history.source().format.is_some_and(Format::is_jepsen)
+        && !history.source().is_jepsen
 }
 
 /// Combines the verdicts on a history whose values may be `[key value]`, or just pairs.

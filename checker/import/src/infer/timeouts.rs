@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 
 use labrys_checker::{CheckError, CheckSpec, Question, rewrite};
 use labrys_history::{
-    Event, EventKind, Format, History, Outcome, ReadOptions, Remedy, Value, code,
-    is_read_by_a_model,
+    Event, EventKind, History, Outcome, ReadOptions, Remedy, Value, code, is_read_by_a_model,
 };
 
 /// Errors can be sentences that all differ, and a command must stay readable.
@@ -22,7 +21,7 @@ pub(super) fn as_unknown(
     if question.is_run {
         return None;
     }
-    let is_jepsen = history.source().format.is_some_and(Format::is_jepsen);
+    let is_jepsen = history.source().is_jepsen;
     let is_doubtful = |event: &Event| {
         event.kind == EventKind::Fail
             && event.process.is_client()

@@ -1,5 +1,6 @@
 //! The responses that the server generates from run directories.
 
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use axum::http::header;
@@ -8,11 +9,12 @@ use labrys_checker::verdict::Verdict;
 use labrys_checker::{Budget, is_path};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::verdict::check_run;
-use labrys_history::{History, ReadOptions, read_history};
+use labrys_history::{History, ReadError, ReadOptions, read_history};
 use labrys_import::memory::memory_budget_bytes;
 use labrys_reports::Inputs;
 use labrys_reports::runs::{self as render, Links};
 use labrys_run::recorded::runs;
+use labrys_testbed::process::lock;
 
 use super::Root;
 use super::response::{self, HttpError};
@@ -20,6 +22,14 @@ use super::response::{self, HttpError};
 /// Time limit for checking the history of an unfinished run. It is short, because each refresh of
 /// the live page waits for the check.
 const CHECK_TIME_LIMIT: Duration = Duration::from_secs(2);
+
+/// The part of the memory that the reader of a history is told of. It expects four bytes for each
+/// one of text, but a file of tiny values takes eight times that, and a server cannot be stopped
+/// when it gets there.
+const READING_SHARE: usize = 8;
+
+/// Held while a history is in memory, so that many requests need no more than one.
+static RENDERING: Mutex<()> = Mutex::new(());
 
 pub(super) fn index(root: &Root) -> Response {
     response::page(render::index(&runs::title(&root.0), &runs::find(&root.0), Links::Server))
@@ -62,12 +72,19 @@ fn open(root: &Root, path: &str) -> Result<RunDirectory, HttpError> {
 
 /// Renders the part of a run that has been recorded so far.
 fn render_live(directory: &RunDirectory) -> anyhow::Result<String> {
+    let _rendering = lock(&RENDERING);
     let config = directory.read_config()?;
     let has_events = std::fs::metadata(directory.history()).is_ok_and(|file| file.len() > 0);
     let history = if has_events {
-        let memory_limit_bytes = Some(memory_budget_bytes());
+        let memory_limit_bytes = Some(memory_budget_bytes() / READING_SHARE);
         let options = ReadOptions { memory_limit_bytes, ..ReadOptions::default() };
-        read_history(directory.history(), &options)?.history
+        match read_history(directory.history(), &options) {
+            Err(ReadError::TooLarge { .. }) => anyhow::bail!(
+                "this history is above the limit of a live page. Wait for the run's report, or \
+                 write it with `labrys report`"
+            ),
+            read => read?.history,
+        }
     } else {
         History::default()
     };
