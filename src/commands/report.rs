@@ -9,11 +9,11 @@ use labrys_config::error::chain;
 use labrys_config::files::from_here;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::verdict::check_within_limits;
-use labrys_history::{History, ReadOptions, read_history};
-use labrys_import::memory::memory_budget_bytes;
+use labrys_history::{History, ReadOptions};
 use labrys_reports::{Inputs, summary};
 use labrys_run::recorded::runs;
 
+use crate::commands::reading::read_within_memory;
 use crate::exit::{self, Failure, Outcome};
 use crate::pipeline::after_writing;
 
@@ -40,9 +40,8 @@ pub fn run(Arguments { directory }: &Arguments) -> Outcome {
     }
     let directory = RunDirectory::open(directory).map_err(Failure::usage)?;
     let config = directory.read_config().map_err(Failure::usage)?;
-    let options =
-        ReadOptions { memory_limit_bytes: Some(memory_budget_bytes()), ..ReadOptions::default() };
-    let history = read_history(directory.history(), &options).map_err(Failure::usage)?;
+    let history =
+        read_within_memory(&directory.history(), ReadOptions::default()).map_err(Failure::usage)?;
     let mut written = Ok(());
     let verdict = if directory.verdict().exists() {
         directory.read_verdict().map_err(Failure::usage)?
@@ -70,9 +69,13 @@ pub fn run(Arguments { directory }: &Arguments) -> Outcome {
 
 fn index(root: &Path) -> Outcome {
     let all = runs::find(root);
-    let Some(worst) = all
+    #[cfg(target_os = "linux")]
+    let counted = labrys_campaign::gate::after_waivers(root, &all).map_err(Failure::usage)?;
+    #[cfg(not(target_os = "linux"))]
+    let counted: Vec<_> = all.iter().map(|run| run.validity).collect();
+    let Some(worst) = counted
         .iter()
-        .map(|run| run.validity.unwrap_or(Validity::Unknown(UnknownKind::Disturbed)))
+        .map(|validity| validity.unwrap_or(Validity::Unknown(UnknownKind::Disturbed)))
         .max()
     else {
         let hint = "Give a run directory with a test.toml, e.g. labrys-runs/latest, or a \
@@ -80,6 +83,11 @@ fn index(root: &Path) -> Outcome {
         return Err(Failure::usage(anyhow!("{} has no runs. {hint}", root.display())));
     };
     print!("{}", labrys_reports::runs::text(&all));
+    let waived =
+        all.iter().zip(&counted).filter(|(run, counted)| run.validity != **counted).count();
+    if waived > 0 {
+        println!("waived  {waived} of the invalid runs, by the waivers in gate.json");
+    }
     let written = runs::write_index(root, &all).map(|page| println!("index   {}", from_here(page)));
     after_writing(written, Ok(exit::of(worst)))
 }

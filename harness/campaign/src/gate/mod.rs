@@ -7,6 +7,7 @@ mod campaign;
 #[cfg(feature = "queue")]
 mod excerpt;
 mod file;
+mod index;
 #[cfg_attr(not(feature = "queue"), path = "without_queue.rs")]
 mod queue;
 mod results;
@@ -30,6 +31,7 @@ use labrys_sort::{InsertAll as _, SharedSort as _};
 
 use self::campaign::{Campaign, run_and_prune};
 pub use self::file::{GateFile, RawGateFile};
+pub use self::index::after_waivers;
 pub use self::queue::ServerAddr;
 use self::results::Status;
 pub use self::results::{FILE, Results};

@@ -70,7 +70,7 @@ pub struct Summary<'a> {
     interrupted: bool,
     /// The runs of each campaign, each with its verdict after waivers. A waived run is valid.
     #[serde(skip)]
-    runs: BTreeMap<&'a str, Vec<(&'a RunResult, Option<Validity>)>>,
+    pub(super) runs: BTreeMap<&'a str, Vec<(&'a RunResult, Option<Validity>)>>,
 }
 
 /// Run counts. `runs` is the sum of the others.

@@ -380,6 +380,13 @@ pub fn recorded(path: &Path) -> Option<RunSummary> {
     if let Err(error) = StoredRun::at(path) {
         return Some(RunSummary { reason: format!("{error:#}"), ..RunSummary::default() });
     }
+    // A summary has no version of its own, and may mean something else in a later one.
+    if let Some(verdict) = read_text(&path.join("verdict.json"))
+        && let Err(newer @ labrys_stored::Error::Newer { .. }) =
+            Format::Verdict.check(verdict.as_bytes())
+    {
+        return Some(RunSummary { reason: newer.to_string(), ..RunSummary::default() });
+    }
     if let Some(summary) = read_json(&path.join(SUMMARY)) {
         return Some(RunSummary {
             has_report: path.join("report/index.html").is_file(),
