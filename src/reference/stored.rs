@@ -71,6 +71,7 @@ fn each_stored_format_has_the_shape_of_its_version_and_a_sample() {
         ("gate", Format::Gate.version(), vec![schema_for!(Results).into()]),
         ("progress", Format::Progress.version(), vec![labrys_campaign::progress_schema().into()]),
         ("journal", Format::Journal.version(), vec![labrys_nemesis::journal_schema().into()]),
+        ("trials", Format::Trials.version(), vec![labrys_campaign::shrink::trials_schema().into()]),
     ];
     let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored");
     let frozen = std::fs::read_to_string(stored.join("shapes.txt")).unwrap();

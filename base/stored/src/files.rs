@@ -14,8 +14,12 @@ const MAX_STORED_BYTES: u64 = 512 << 20;
 /// It is unreadable, too large, or no regular file.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     // Opening a named pipe would block.
-    if !path.metadata()?.is_file() {
+    let metadata = path.metadata()?;
+    if !metadata.is_file() {
         return Err(io::Error::other("it is not a regular file"));
+    }
+    if metadata.len() > MAX_STORED_BYTES {
+        return Err(too_large(MAX_STORED_BYTES));
     }
     read_at_most(path, MAX_STORED_BYTES)
 }
@@ -28,11 +32,15 @@ pub fn read_at_most(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
     File::open(path)?.take(max_bytes + 1).read_to_end(&mut content)?;
     if content.len() as u64 > max_bytes {
-        let mebibytes = max_bytes >> 20;
-        return Err(io::Error::new(
-            ErrorKind::InvalidData,
-            format!("it is larger than the limit of {mebibytes} MiB. Is it the right file?"),
-        ));
+        return Err(too_large(max_bytes));
     }
     Ok(content)
+}
+
+fn too_large(max_bytes: u64) -> io::Error {
+    let mebibytes = max_bytes >> 20;
+    io::Error::new(
+        ErrorKind::InvalidData,
+        format!("it is larger than the limit of {mebibytes} MiB. Is it the right file?"),
+    )
 }

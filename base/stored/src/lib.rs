@@ -32,6 +32,8 @@ pub enum Format {
     Progress,
     /// The journal of faults, with the version in its first line.
     Journal,
+    /// The trials of `labrys shrink`, with the version in each line.
+    Trials,
 }
 
 /// Why a stored file cannot be read.
@@ -71,6 +73,7 @@ impl Format {
             Format::Gate => 2,
             Format::Progress => 2,
             Format::Journal => 2,
+            Format::Trials => 1,
         }
     }
 
@@ -81,6 +84,7 @@ impl Format {
             Format::Gate => "result of a gate",
             Format::Progress => "progress file",
             Format::Journal => "journal of faults",
+            Format::Trials => "journal of trials",
         }
     }
 

@@ -29,6 +29,8 @@ pub(crate) fn apply(format: Format, version: u32, json: &mut Json) {
             }
             // Version 2 only adds to these.
             Format::Run | Format::Journal => {}
+            // It has only one version.
+            Format::Trials => {}
         }
     }
     // A verdict or a result that is written again is of the current version. A run stays what it

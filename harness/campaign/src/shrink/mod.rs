@@ -14,6 +14,7 @@
 
 mod cause;
 mod fault_lists;
+mod journal;
 mod reductions;
 mod shrinker;
 
@@ -27,6 +28,7 @@ use labrys_reports::cause::Rate;
 use labrys_seed::Seed;
 use serde::{Deserialize, Serialize};
 
+pub use self::journal::trials_schema;
 pub(crate) use fault_lists::with_faults_of;
 pub use shrinker::{Explained, Reproduced, Shrinker};
 
@@ -47,7 +49,7 @@ impl Default for Limits {
 
 /// The size of a run.
 #[allow(missing_docs, reason = "the field names are self-explanatory")]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Size {
     pub faults: usize,
     pub nodes: usize,
@@ -176,7 +178,7 @@ fn end_of_faults_ms(config: &TestConfig) -> u64 {
 }
 
 /// A run that failed in the way that is being preserved.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Failed {
     /// How it failed.
     pub violation: Violation,

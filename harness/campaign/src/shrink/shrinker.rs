@@ -6,9 +6,7 @@
 //! violation, a candidate also needs only one. Every outcome is appended to a journal. The search
 //! depends only on these outcomes, so an interrupted search is resumed by replaying the journal.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::fs::{self, File};
-use std::io::{Read as _, Write as _};
+use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -26,10 +24,10 @@ use labrys_run::parallel::{in_parallel, job_count};
 use labrys_run::recorded::result::{completed_ns, violations};
 use labrys_run::recorded::runs;
 use labrys_run::runner::{Continuation, Experiment, Purpose, RunRequest, Until};
-use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::fault_lists::{explicit, planned, schedule};
+use super::journal::{Entry, Journal};
 use super::reductions::last_episodes;
 use super::{
     Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, cause, end_of_faults_ms,
@@ -62,15 +60,6 @@ const SIMULATED_RATE: f64 = 100.0;
 /// Number of seeds with which the last episodes of a simulated run are tried.
 const EPISODE_ATTEMPTS: u64 = 2;
 
-/// A line of the journal.
-#[derive(Serialize, Deserialize)]
-struct Entry {
-    /// The configuration, as TOML.
-    config: String,
-    /// Every way in which the run failed. Empty if it did not.
-    violations: Vec<Failed>,
-}
-
 /// A run that reproduced the violation.
 pub struct Reproduced {
     /// Its options.
@@ -96,9 +85,7 @@ pub struct Shrinker<'a> {
     tester: &'a Tester,
     /// The run that is shrunk, whose paths and variables the candidates get.
     request: &'a RunRequest,
-    journal: File,
-    /// The outcomes in the journal that have not been replayed yet, by configuration.
-    recorded: BTreeMap<String, VecDeque<Vec<Failed>>>,
+    journal: Journal,
     /// Holds the directory of the current run.
     out: TempDir,
     /// The checker or anomaly that the user asked to preserve.
@@ -124,37 +111,7 @@ impl<'a> Shrinker<'a> {
         budget: Duration,
         violates: Option<String>,
     ) -> anyhow::Result<Shrinker<'a>> {
-        let named = || journal.display().to_string();
-        ensure!(
-            !journal.is_symlink(),
-            "{} is a symbolic link, which no run creates. Remove it",
-            named()
-        );
-        // A crash may have cut the first line short.
-        let is_own = |start: &str| {
-            start.starts_with(r#"{"config":"#)
-                || r#"{"config":"#.starts_with(start.lines().next().unwrap_or("?"))
-        };
-        labrys_config::files::check_own_file(journal, &is_own)?;
-        let mut file = File::options()
-            .create(true)
-            .read(true)
-            .append(true)
-            .open(journal)
-            .with_context(named)?;
-        let mut text = String::new();
-        file.read_to_string(&mut text).with_context(named)?;
-        if !text.is_empty() && !text.ends_with('\n') {
-            writeln!(file).with_context(named)?;
-        }
-        let mut recorded: BTreeMap<String, VecDeque<_>> = BTreeMap::new();
-        // Skip lines that do not parse, e.g. because a crash cut them short. Their runs are
-        // executed again.
-        for entry in
-            text.lines().filter_map(|line| serde_json::from_slice::<Entry>(line.as_bytes()).ok())
-        {
-            recorded.entry(entry.config).or_default().push_back(entry.violations);
-        }
+        let opened = Journal::open(journal)?;
         // Put the run directories next to the journal, because the system's temporary directory is
         // often too small for a cluster's data.
         let out = tempfile::Builder::new()
@@ -163,8 +120,7 @@ impl<'a> Shrinker<'a> {
         Ok(Shrinker {
             tester,
             request,
-            journal: file,
-            recorded,
+            journal: opened,
             out,
             violates,
             preserved: None,
@@ -619,7 +575,7 @@ impl<'a> Shrinker<'a> {
         attempt: u64,
     ) -> Result<anyhow::Result<Vec<Failed>>, OutOfRuns> {
         let text = attempted(candidate, "shrink", attempt).to_toml();
-        if let Some(violations) = self.recorded.get_mut(&text).and_then(VecDeque::pop_front) {
+        if let Some(violations) = self.journal.replay(&text) {
             return Ok(Ok(violations));
         }
         // The first attempt keeps its seed and usually reproduces the violation, so parallel
@@ -635,21 +591,20 @@ impl<'a> Shrinker<'a> {
         let configs =
             (attempt..attempt + jobs).map(|attempt| attempted(candidate, "shrink", attempt));
         let outcomes = in_parallel(configs, jobs, |config| {
-            Ok(Entry { violations: self.execute(&config)?, config: config.to_toml() })
+            Ok(Entry::new(config.to_toml(), self.execute(&config)?))
         });
         if self.is_stopped() {
             return Err(OutOfRuns);
         }
         for entry in outcomes.iter().flatten() {
-            let line = serde_json::to_string(entry).unwrap_or_default();
-            if let Err(error) = self.journal.write_all(format!("{line}\n").as_bytes()) {
+            if let Err(error) = self.journal.append(entry) {
                 self.tester.warn(&format!("this run cannot be recorded for resuming: {error}"));
             }
         }
         let mut outcomes = outcomes.into_iter();
         let first = outcomes.next().expect("there is at least one job");
         for entry in outcomes.flatten() {
-            self.recorded.entry(entry.config).or_default().push_back(entry.violations);
+            self.journal.keep(entry);
         }
         Ok(first.map(|entry| entry.violations))
     }
