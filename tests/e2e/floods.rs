@@ -8,7 +8,8 @@ use std::process::Command;
 use labrys_prerequisites::requires;
 use tempfile::TempDir;
 
-use crate::common::{Finished, INVALID, USAGE, binary, finish};
+use crate::common::{ENVIRONMENT, Finished, INVALID, USAGE, binary, finish};
+use crate::serve::{request, serve};
 use crate::services::project;
 
 const ENDLESS: &str = "exec cat /dev/zero";
@@ -19,7 +20,7 @@ const TEST: &str = "test --system . --swarm false --nemesis none --concurrency 1
 
 const HISTORY: &str = r#"{"process":0,"f":"write","value":1,"start_ms":0,"end_ms":1}"#;
 
-/// Runs Labrys in a directory with these files, which are executable.
+/// Runs Labrys in a directory with these files, which are executable and in `PATH`.
 fn capped(files: &[(&str, &str)], arguments: &str) -> (Finished, TempDir) {
     let directory = project(files);
     for (name, _) in files {
@@ -28,7 +29,8 @@ fn capped(files: &[(&str, &str)], arguments: &str) -> (Finished, TempDir) {
     }
     let mut capped = Command::new("prlimit");
     capped.args(["--data=1000000000", "--cpu=60"]).current_dir(directory.path());
-    capped.env_remove("GITHUB_ACTIONS");
+    let path = format!("{}:{}", directory.path().display(), std::env::var("PATH").unwrap());
+    capped.env_remove("GITHUB_ACTIONS").env("PATH", path);
     let finished = finish(capped.arg(binary("labrys")).args(arguments.split_whitespace()));
     assert!(finished.printed().len() < 200_000, "it printed {} bytes", finished.printed().len());
     (finished, directory)
@@ -58,7 +60,7 @@ fn a_model_or_a_checker_is_stopped_at_a_limit() {
         ("check", DEEP, "limit of 100 levels"),
     ] {
         let files = [("h.jsonl", HISTORY), ("model", &program(provides, reply))];
-        let (checked, _) = capped(&files, "check h.jsonl --model ./model");
+        let (checked, _) = capped(&files, "check h.jsonl --model ./model --memory-limit 900");
         checked.expect_one_clear_error(USAGE, &["./model failed", words]);
     }
 }
@@ -87,9 +89,42 @@ fn a_workload_is_stopped_at_a_limit() {
 
 #[test]
 fn a_client_is_stopped_at_a_limit() {
-    let (tested, _) = capped(&[("system.toml", &system_with_client(DEEP))], TEST);
-    assert!(tested.code > Some(INVALID), "{tested:?}");
-    tested.expect_words(&["limit of 100 levels"]);
+    for (reply, words) in [(DEEP, "limit of 100 levels"), (ENDLESS, "limit of 64 MiB")] {
+        let (tested, _) = capped(&[("system.toml", &system_with_client(reply))], TEST);
+        assert!(tested.code > Some(INVALID), "{tested:?}");
+        tested.expect_words(&[words]);
+    }
+}
+
+#[test]
+fn a_login_shell_that_never_stops_printing_is_stopped_at_a_limit() {
+    let ssh = format!("#!/bin/sh\ncase \" $* \" in *' -G '*) exit;; esac\n{ENDLESS}");
+    let hosts = "hosts = [{ name = 'n1', address = '127.0.0.2' }]";
+    let files = [("system.toml", &*system_with_client(":")), ("hosts.toml", hosts), ("ssh", &ssh)];
+    let (tested, _) = capped(&files, &format!("{TEST} --testbed ssh --hosts hosts.toml"));
+    tested.expect_code(ENVIRONMENT).expect_words(&["printed more than 1048576 bytes"]);
+}
+
+#[labrys_prerequisites::capped(256)]
+#[test]
+fn the_server_refuses_the_live_page_of_a_history_above_its_limit() {
+    let operation = r#"{"process":0,"kind":"invoke","f":"write","value":[ELEMENTS1]}"#;
+    let directory = tempfile::tempdir().unwrap();
+    let run = directory.path().join("labrys-runs/a/1");
+    fs::create_dir_all(&run).unwrap();
+    fs::write(run.join("test.toml"), "seed = 1").unwrap();
+    let (_server, address) = serve(directory.path());
+    for (elements, status) in [(5_000_000, 500), (1, 200)] {
+        let history = operation.replace("ELEMENTS", &"[1],".repeat(elements)) + "\n";
+        fs::write(run.join("history.jsonl"), history).unwrap();
+        let (found, body) = request(&address, "GET /-/live/a/1", "localhost");
+        let body = String::from_utf8_lossy(&body);
+        assert_eq!(
+            (found, body.contains("limit of a live page")),
+            (status, status == 500),
+            "{body}"
+        );
+    }
 }
 
 #[test]

@@ -102,10 +102,18 @@ fn new_and_expired_violations_fail_the_gate_and_known_ones_are_only_counted() {
     let known = &known.json()["summary"];
     assert_eq!(&known["campaigns"]["defective"]["known_violations"], count);
     assert_eq!(known["campaigns"]["defective"]["new_violations"], 0);
+    run(directory, "report labrys-runs").expect_code(0).expect_words(&["waived  "]);
 
     write_waivers(directory, &new, "2000-12-31");
     let expired = gate(directory, INVALID, "");
     assert_eq!(&expired["campaigns"]["defective"]["new_violations"], count);
+    run(directory, "report labrys-runs").expect_code(INVALID);
+
+    // The index does not vouch for a verdict that it cannot read.
+    fs::write(directory.join("labrys-runs/latest/verdict.json"), r#"{"schema":99}"#).unwrap();
+    run(directory, "report labrys-runs");
+    let index = fs::read_to_string(directory.join("labrys-runs/index.html")).unwrap();
+    assert!(index.contains("has version 99"), "{index}");
 }
 
 #[test]
@@ -301,6 +309,21 @@ fn a_result_above_the_size_of_a_message_keeps_its_violations() {
         assert_eq!(result["undecided"].to_string().contains("whole-result"), violations == 1);
         assert!(found >= violations, "{found}");
     }
+}
+
+#[requires("nats-server")]
+#[labrys_prerequisites::capped(1000)]
+#[test]
+fn a_run_above_the_size_of_a_message_is_refused_at_once() {
+    let campaign = format!("testbed = 'sim'\ncommand = ['echo', '{}']", "x".repeat(20_000));
+    let project = crate::services::project(&[("a.toml", &campaign)]);
+    let elsewhere = tempfile::tempdir().unwrap();
+    let port = free_port();
+    let _server = start_configured_nats(elsewhere.path(), port, "max_payload: 8KB");
+    let line = format!("gate submit a.toml --test-count 1 --queue nats://127.0.0.1:{port}");
+    run(project.path(), &line)
+        .expect_code(ENVIRONMENT)
+        .expect_words(&["a run of `a` takes", "Raise its `max_payload`"]);
 }
 
 async fn connect(port: u16) -> async_nats::jetstream::Context {

@@ -98,6 +98,7 @@ mod tests {
 
     use crate::LocalHost;
 
+    #[labrys_prerequisites::capped(256)]
     #[test]
     fn a_flood_of_output_is_an_error_and_a_flood_of_errors_keeps_its_end() {
         let directory = tempfile::tempdir().expect("a directory");

@@ -8,10 +8,12 @@
 //!
 //! This is for the second tier. The tests of plain `cargo test` have no prerequisites, apart from
 //! those in `tests/smoke/`.
+//!
+//! `#[capped(...)]` runs a test of any tier under caps on its memory and its CPU time.
 
 use std::process::{Command, Stdio};
 
-use proc_macro::{TokenStream, TokenTree};
+use proc_macro::{Delimiter, Group, TokenStream, TokenTree};
 
 /// Prerequisites other than programs, each with a shell command that succeeds if it is met.
 const PROBES: &[(&str, &str)] = &[
@@ -43,6 +45,37 @@ pub fn requires(prerequisites: TokenStream, test: TokenStream) -> TokenStream {
     let mut ignored: TokenStream = prefix.parse().expect("prerequisites are string literals");
     ignored.extend(test);
     ignored
+}
+
+/// Runs a test in a process of its own, which the kernel ends after a minute of CPU time, or if it
+/// allocates more than the given MiB: `#[capped(200)]`. The stacks of its threads count too.
+#[proc_macro_attribute]
+pub fn capped(mebibytes: TokenStream, test: TokenStream) -> TokenStream {
+    let mut tokens: Vec<TokenTree> = test.into_iter().collect();
+    let Some(TokenTree::Group(body)) = tokens.pop() else { panic!("a test has a body") };
+    let mut signature = tokens.iter().map(ToString::to_string).skip_while(|word| word != "fn");
+    let name = signature.nth(1).expect("a test is a function");
+    let prelude = format!(
+        r#"if std::env::var_os("LABRYS_TEST_IS_CAPPED").is_none() {{
+            let path = concat!(module_path!(), "::{name}");
+            let output = std::process::Command::new("sh")
+                .args(["-c", "ulimit -d $(({mebibytes} * 1024)) && ulimit -t 60 && exec \"$@\""])
+                .arg("capped")
+                .arg(std::env::current_exe().expect("a program"))
+                .args(["--exact", "--include-ignored", path.split_once("::").expect("a crate").1])
+                .env("LABRYS_TEST_IS_CAPPED", "1")
+                .output()
+                .expect("a shell");
+            let printed = String::from_utf8_lossy(&output.stdout);
+            let errors = String::from_utf8_lossy(&output.stderr);
+            assert!(printed.contains(" 1 passed"), "{{}}\n{{printed}}{{errors}}", output.status);
+            return;
+        }}"#
+    );
+    let mut statements: TokenStream = prelude.parse().expect("the cap is a number");
+    statements.extend(body.stream());
+    tokens.push(Group::new(Delimiter::Brace, statements).into());
+    tokens.into_iter().collect()
 }
 
 fn is_ignore(token: TokenTree) -> bool {

@@ -393,6 +393,7 @@ fn a_waiver_with_the_former_name_of_a_test_gets_its_new_name() {
 }
 
 #[cfg(feature = "queue")]
+#[labrys_prerequisites::capped(256)]
 #[test]
 fn the_excerpt_of_a_result_is_small_keeps_a_new_violation_and_never_passes() {
     let long = "x".repeat(2 << 20);

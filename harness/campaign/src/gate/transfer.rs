@@ -117,6 +117,24 @@ mod tests {
         archive.into_inner().unwrap().finish().unwrap()
     }
 
+    #[labrys_prerequisites::capped(1200)]
+    #[test]
+    #[ignore = "slow: compresses 600 MiB"]
+    fn a_run_past_the_limits_of_a_transfer_is_refused() {
+        let run = tempfile::tempdir().unwrap();
+        let out = tempfile::tempdir().unwrap();
+        let log = run.path().join("log");
+        std::fs::File::create(&log).unwrap().set_len(MAX_UNPACKED_BYTES + 1).unwrap();
+        let packed = pack(run.path()).unwrap();
+        assert_eq!(unpack(&packed, out.path(), "a", 1).unwrap_err().to_string(), TOO_LARGE);
+        assert_eq!(out.path().read_dir().unwrap().count(), 0);
+
+        // These bytes do not repeat within the window of the compression.
+        let noise: Vec<u8> = (0..1 << 17).map(|index| Seed(1).fork_index(index).0 as u8).collect();
+        std::fs::write(&log, noise.repeat(MAX_PACKED_BYTES / noise.len() + 8)).unwrap();
+        assert_eq!(pack(run.path()).map(drop).unwrap_err().to_string(), TOO_LARGE);
+    }
+
     #[test]
     fn a_hostile_archive_writes_only_plain_files_into_its_run() {
         let out = tempfile::tempdir().unwrap();

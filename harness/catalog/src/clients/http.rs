@@ -393,6 +393,27 @@ mod tests {
         assert_prefixes(&outcomes_at::<Http>(SETTINGS, &unused_address().await).await, UNSENT);
     }
 
+    #[labrys_prerequisites::capped(64)]
+    #[tokio::test]
+    async fn an_endless_reply_is_unreadable() {
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+        for start in ["HTTP/1.0 200 OK\r\n\r\n", "HTTP/1.1 200 OK\r\na: "] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+            let address = listener.local_addr().expect("an address").to_string();
+            tokio::spawn(async move {
+                while let Ok((mut stream, _)) = listener.accept().await {
+                    tokio::spawn(async move {
+                        stream.read_u8().await?;
+                        stream.write_all(start.as_bytes()).await?;
+                        tokio::io::copy(&mut tokio::io::repeat(b'7'), &mut stream).await
+                    });
+                }
+            });
+            assert_prefixes(&outcomes_at::<Http>(SETTINGS, &address).await, UNREADABLE);
+        }
+    }
+
     #[tokio::test]
     async fn settings_override_statuses_and_the_value_pointer() {
         let own =
@@ -415,6 +436,7 @@ mod tests {
         assert_prefixes(&outcomes, ["ok 7", "ok 1", "fail :unsupported-operation"]);
     }
 
+    #[labrys_prerequisites::capped(64)]
     #[tokio::test]
     async fn the_client_follows_a_bounded_number_of_redirects() {
         let redirect = |to: &str| redirect(307, &format!("http://{to}/3"));

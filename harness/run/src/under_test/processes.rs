@@ -517,6 +517,7 @@ mod tests {
         processes(vec![node], exits)
     }
 
+    #[labrys_prerequisites::capped(400)]
     #[test]
     fn a_long_log_keeps_its_violations_and_says_when_it_cannot() {
         use std::os::unix::fs::FileExt as _;

@@ -178,6 +178,7 @@ fn a_skipped_subtest_of_pytest_does_not_hide_those_that_pass() {
     }
 }
 
+#[labrys_prerequisites::capped(128)]
 #[test]
 fn a_report_past_a_limit_is_refused_or_keeps_its_first_failures() {
     let in_suite =
@@ -195,6 +196,7 @@ fn a_report_past_a_limit_is_refused_or_keeps_its_first_failures() {
     }
 }
 
+#[labrys_prerequisites::capped(512)]
 #[test]
 #[ignore = "slow: parses two million elements"]
 fn a_report_with_too_many_elements_is_refused() {

@@ -1,5 +1,6 @@
 use super::*;
 
+#[labrys_prerequisites::capped(256)]
 #[test]
 fn input_past_a_limit_is_refused_by_name() {
     let service = |settings: &str| format!("services: {{ a: {{ image: a, {settings} }} }}");

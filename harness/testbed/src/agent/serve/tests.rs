@@ -65,6 +65,7 @@ fn process_in(answer: Response) -> ProcessIdentity {
     serde_json::from_value(process).expect("a process")
 }
 
+#[labrys_prerequisites::capped(256)]
 #[test]
 fn a_response_above_the_limit_fails_only_its_request() {
     let fixture = fixture(LONG_TIMEOUT_MS);
