@@ -70,11 +70,13 @@ impl Attempt {
             let log = |run: &RunResult| {
                 (tester.log)(&format!("{} {}{kind} seed {}: {run}", bug.system, bug.name, run.seed))
             };
-            tester.run_series(
-                &RunRequest::new(overrides.clone().or(bug.options(is_control))),
-                series,
-                log,
-            )
+            let request = RunRequest::new(overrides.clone().or(bug.options(is_control)));
+            let mut series = series.clone();
+            // The random faults that would follow a sweep need not find the bug.
+            if request.is_sweep() {
+                series.seeds = series.seeds.take_next(1);
+            }
+            tester.run_series(&request, &series, log)
         };
         Attempt { runs: run(false), controls: run(true), ..Attempt::of(bug) }
     }

@@ -1,22 +1,18 @@
-//! Which seeds to run, how many at a time, and when to stop.
+//! The seeds and the limits of a series, and its verdict.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::shard::Shard;
 use labrys_config::{ConfigError, TestOptions, interrupt, invalid};
-use labrys_run::parallel::in_parallel;
 use labrys_run::recorded::result::RunResult;
 use labrys_run::swarm;
 use labrys_seed::Seed;
 
+use crate::schedule::{Policy, Schedule};
+
 /// Runs record their seed as a TOML integer.
 const MAX_SEED: u64 = i64::MAX as u64;
-
-/// After this many consecutive runs without a verdict, the environment is considered broken. A
-/// single error may be transient.
-pub(crate) const MAX_CONSECUTIVE_ERRORS: u64 = 3;
 
 /// The seeds of a series: an arithmetic progression.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +61,7 @@ impl Seeds {
 
     /// Adds a seed for each of `runs` that does not [count](Validity::counts), and more if those
     /// that count could otherwise not be most. Gives up after as many as were planned.
-    pub fn replace(&mut self, runs: impl IntoIterator<Item = Validity>) {
+    pub(crate) fn replace(&mut self, runs: impl IntoIterator<Item = Validity>) {
         /// Even a series of one run should survive some bad luck.
         const MIN_ATTEMPTS: u64 = 5;
         for _ in runs.into_iter().filter(|run| !run.counts()) {
@@ -77,7 +73,7 @@ impl Seeds {
     }
 
     /// Removes and returns the next `count` seeds, or as many as are left.
-    pub fn take_next(&mut self, count: u64) -> Seeds {
+    pub(crate) fn take_next(&mut self, count: u64) -> Seeds {
         let taken = Seeds { remaining: count.min(self.remaining), ..*self };
         self.next += taken.remaining * self.step;
         self.remaining -= taken.remaining;
@@ -116,42 +112,16 @@ impl Series {
 
     /// Calls `run` for each seed on `jobs` threads, and returns the results in seed order.
     pub fn execute(&self, jobs: u64, run: impl Fn(u64) -> RunResult + Sync) -> Vec<RunResult> {
-        let started = Instant::now();
-        let stopped = AtomicBool::new(false);
-        let errors = AtomicU64::new(0);
-        let may_start = |_: &u64| {
-            let in_budget = self.budget.is_none_or(|budget| started.elapsed() < budget);
-            in_budget && !stopped.load(Ordering::Relaxed) && interrupt::received().is_none()
-        };
-        let perform = |seed| {
-            let result = run(seed);
-            if result.error.is_none() {
-                errors.store(0, Ordering::Relaxed);
-            } else if errors.fetch_add(1, Ordering::Relaxed) + 1 >= MAX_CONSECUTIVE_ERRORS {
-                stopped.store(true, Ordering::Relaxed);
-            }
-            stopped.fetch_or(self.stops_at(&result), Ordering::Relaxed);
-            result
-        };
-        let mut seeds = self.seeds.clone();
-        let mut results = Vec::new();
-        loop {
-            let round = in_parallel(seeds.by_ref().take_while(may_start), jobs, perform);
-            if round.is_empty() {
-                return results;
-            }
-            seeds.replace(round.iter().map(RunResult::validity_or_unknown));
-            results.extend(round);
-        }
+        Schedule::new(self, jobs).finish(|slot| run(slot.seed))
     }
 
     /// Returns whether no further run starts after this one.
     pub fn stops_at(&self, result: &RunResult) -> bool {
-        if result.is_usage_error {
-            return true;
-        }
-        let has_failed = result.is(Validity::Invalid) || result.error.is_some();
-        has_failed && !self.keep_going
+        self.policy().stops_at(result)
+    }
+
+    pub(crate) fn policy(&self) -> Policy {
+        if self.keep_going { Policy::KeepGoing } else { Policy::StopAtFailure }
     }
 }
 

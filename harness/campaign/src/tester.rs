@@ -9,9 +9,8 @@ use labrys_checker::verdict::{Anomaly, UnknownKind, Validity};
 use labrys_checker::violation::Violation;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::shard::Shard;
-use labrys_config::{Sweep, TestConfig, TestOptions, interrupt};
+use labrys_config::{Sweep, TestConfig, interrupt};
 use labrys_reports::ViolationSummary;
-use labrys_run::parallel::job_count;
 use labrys_run::recorded::result::{RunResult, SWEEP};
 use labrys_run::recorded::runs;
 use labrys_run::runner::{Listener, Message, RunRequest, Runner};
@@ -20,6 +19,7 @@ use labrys_suites::sweep::{SweepLimits, Sweeper};
 use labrys_testbed::process::lock;
 
 use crate::real_nodes::on_real_nodes;
+use crate::schedule::{Schedule, Slot};
 use crate::{Ledger, Series, fix};
 
 /// Leaves a list of points undecided if a violation, which may have a waiver, has ended it.
@@ -225,7 +225,7 @@ impl Tester {
     }
 
     /// Runs `request` with each seed of a series, and returns the results in seed order. Calls
-    /// `on_result` after each run.
+    /// `on_result` after each run. If `request` is a sweep, the later seeds have random faults.
     pub fn run_series(
         &self,
         request: &RunRequest,
@@ -235,19 +235,16 @@ impl Tester {
         // Only lower seeds count, so the first run with a violation has its story, whatever the
         // number of jobs.
         let seen: Mutex<Vec<(u64, ViolationSummary)>> = Mutex::default();
-        series.execute(jobs_for(&request.options, series.jobs, series.seeds.remaining()), |seed| {
-            let mut request =
-                RunRequest { is_one_of_many: true, ..request.clone().with_seed(seed) };
+        Schedule::of(request, series).finish(|slot| {
+            let seed = slot.seed;
+            let mut request = request.clone();
             request.seen.extend(
                 lock(&seen)
                     .iter()
                     .filter(|(other, _)| *other <= seed)
                     .map(|(_, violation)| violation.clone()),
             );
-            let result = match &self.ledger {
-                Some(ledger) => ledger.perform(self, &request, seed),
-                None => self.run_quietly(&request),
-            };
+            let result = self.run_slot(&request, slot);
             if !result.is(Validity::Valid)
                 && let Some(summary) = result.run_directory.as_deref().and_then(runs::recorded)
             {
@@ -258,6 +255,21 @@ impl Tester {
             on_result(&result);
             result
         })
+    }
+
+    /// Performs one run of the campaign `request`, unless the ledger has its result.
+    pub(crate) fn run_slot(&self, request: &RunRequest, slot: Slot) -> RunResult {
+        let options = slot.options(&request.options);
+        let request =
+            RunRequest { options, is_one_of_many: true, ..request.clone() }.with_seed(slot.seed);
+        let tester = Tester {
+            prefers_real_nodes: self.prefers_real_nodes || slot.is_for_real_nodes,
+            ..self.clone()
+        };
+        match &self.ledger {
+            Some(ledger) => ledger.perform(&tester, &request, slot.seed),
+            None => tester.run_quietly(&request),
+        }
     }
 
     pub(crate) fn warn(&self, warning: &str) {
@@ -272,15 +284,4 @@ fn has_begun(run: &RunDirectory) -> bool {
         .map(|node| node.path().join(labrys_testbed::lifecycle::LIFECYCLE))
         .chain([run.history()]);
     records.any(|path| path.metadata().is_ok_and(|file| file.len() > 0))
-}
-
-/// Returns the number of concurrent runs. On real nodes the default is 1, because a cluster that is
-/// starved of CPU exposes fewer bugs. On remote machines it is always 1.
-pub(crate) fn jobs_for(options: &TestOptions, requested: Option<u64>, runs: u64) -> u64 {
-    let has_machines = options.hosts.as_ref().is_some_and(|hosts| !hosts.machines.is_empty());
-    match requested {
-        _ if options.capabilities().has_virtual_time => job_count(requested, runs),
-        Some(jobs) if !has_machines => job_count(Some(jobs), runs),
-        _ => 1,
-    }
 }

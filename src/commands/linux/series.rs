@@ -185,7 +185,7 @@ pub fn run(
     run_output::print_missing_faults(options, &first, &system);
     let mut tester = pipeline.tester()?.with_ledger(&ledger);
     tester.sweep = arguments.sweep_limits(series.budget);
-    execute(&tester, request, series, &first.name, &ledger, pipeline);
+    execute(&tester, request, &series, &first.name, &ledger, pipeline);
     let options = &if request.is_sweep() { options.clone().after_sweep() } else { options.clone() };
     let notes = ledger.conclude();
     let runs = ledger.results(&first.name);
@@ -238,7 +238,7 @@ pub fn run(
 fn execute(
     tester: &Tester,
     request: &RunRequest,
-    mut series: Series,
+    series: &Series,
     name: &str,
     ledger: &Ledger,
     pipeline: &Pipeline<'_>,
@@ -253,29 +253,16 @@ fn execute(
     };
     save();
     let progress = progress::Campaign::start(series.seeds.remaining(), series.budget);
-    let run_all = |request: &RunRequest, series: &Series| {
-        tester.run_series(request, series, |run| {
-            save();
-            progress::suspend(|| {
-                println!("seed {}: {}", run.seed, run.brief());
-                run_output::print_sweep(run);
-            });
-            if !series.stops_at(run) {
-                progress.add(run);
-            }
-        })
-    };
-    let mut request = request.clone();
-    // A sweep uses all jobs by itself.
-    if request.is_sweep() {
-        let first = Series { seeds: series.seeds.take_next(1), ..series };
-        if run_all(&request, &first).iter().any(|run| series.stops_at(run)) {
-            return;
+    tester.run_series(request, series, |run| {
+        save();
+        progress::suspend(|| {
+            println!("seed {}: {}", run.seed, run.brief());
+            run_output::print_sweep(run);
+        });
+        if !series.stops_at(run) {
+            progress.add(run);
         }
-        request.options = request.options.after_sweep();
-        series.budget = ledger.budget_left();
-    }
-    run_all(&request, &series);
+    });
 }
 
 /// Returns the directory of a run, and those of the other violations of its sweep.

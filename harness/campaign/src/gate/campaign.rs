@@ -1,6 +1,6 @@
 //! One campaign of a gate.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -12,17 +12,15 @@ use labrys_config::output::{self, Content};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::shard::Shard;
 use labrys_config::{RecordedViolation, TestConfig, TestOptions, interrupt};
-use labrys_run::parallel::in_parallel;
 use labrys_run::recorded::result::RunResult;
 use labrys_run::runner::{RunRequest, configure};
 use labrys_seed::Seed;
 
 use super::results::Reproduction;
 use super::waivers::{Waivers, signature};
-use super::{GateFile, QueuedRun, RUNS_PER_GATE};
+use super::{GateFile, QueuedRun};
 use crate::real_nodes::on_real_nodes;
-use crate::series::MAX_CONSECUTIVE_ERRORS;
-use crate::tester::jobs_for;
+use crate::schedule::{MAX_CONSECUTIVE_ERRORS, Schedule, Slot};
 use crate::{Seeds, Series, Tester};
 
 /// A campaign and its progress.
@@ -31,17 +29,10 @@ pub struct Campaign {
     /// Wall time used so far.
     pub spent: Duration,
     options: TestOptions,
-    /// The seeds that have not run yet.
-    pub seeds: Seeds,
-    /// Seeds that are deferred to real nodes, where each run needs the whole machine.
-    for_real_nodes: VecDeque<u64>,
-    /// The seed of the first run, if that is a sweep. The others have random faults.
-    pub sweep_seed: Option<u64>,
+    pub schedule: Schedule,
     jobs: Option<u64>,
     repetitions: u64,
-    real_every: u64,
     directory: PathBuf,
-    consecutive_errors: u64,
 }
 
 impl Campaign {
@@ -49,8 +40,7 @@ impl Campaign {
     pub fn new(
         name: &str,
         gate: &GateFile,
-        seeds: Seeds,
-        jobs: Option<u64>,
+        series: &Series,
         out: &Path,
     ) -> anyhow::Result<Campaign> {
         let options = &gate.campaigns[name];
@@ -61,44 +51,19 @@ impl Campaign {
         let seeds = match (&options.violation, options.seed) {
             // A regression test is one replay, which makes as many further runs as it needs.
             (Some(_), Some(seed)) => Seeds::repeated(seed.0, 1),
-            _ => seeds,
+            _ => series.seeds.clone(),
         };
-        let sweep_seed =
-            if RunRequest::new(options.clone()).is_sweep() { seeds.clone().next() } else { None };
+        let real_every = if options.capabilities().replays { gate.real_every } else { 0 };
+        let series = Series { seeds, ..*series };
         Ok(Campaign {
-            sweep_seed,
             name: name.to_owned(),
             spent: Duration::ZERO,
             options: TestOptions { out: Some(out.to_owned()), ..options.clone() },
-            seeds,
-            jobs,
+            schedule: Schedule::of(&RunRequest::new(options.clone()), &series).in_gate(real_every),
+            jobs: series.jobs,
             repetitions: gate.repetitions,
-            for_real_nodes: VecDeque::new(),
-            real_every: gate.real_every,
             directory,
-            consecutive_errors: 0,
         })
-    }
-
-    fn options_of(&self, seed: u64) -> TestOptions {
-        let follows_sweep = self.sweep_seed.is_some_and(|first| first != seed);
-        if follows_sweep { self.options.clone().after_sweep() } else { self.options.clone() }
-    }
-
-    /// Returns whether this seed is one of those that run on real nodes.
-    fn is_for_real_nodes(&self, seed: u64) -> bool {
-        let after_first = (seed % RUNS_PER_GATE).checked_sub(1);
-        self.options.capabilities().replays
-            && self.sweep_seed != Some(seed)
-            && after_first.and_then(|number| number.checked_rem(self.real_every)) == Some(0)
-    }
-
-    pub fn has_more_runs(&self) -> bool {
-        self.remaining_runs() > 0 && self.consecutive_errors < MAX_CONSECUTIVE_ERRORS
-    }
-
-    pub fn remaining_runs(&self) -> u64 {
-        self.seeds.remaining() + self.for_real_nodes.len() as u64
     }
 
     /// Writes `runs.json`, from which the index learns about the runs that have no run directory.
@@ -110,22 +75,11 @@ impl Campaign {
     /// Executes the next batch of runs: as many as may run concurrently.
     pub fn run_batch(&mut self, tester: &Tester) -> Vec<RunResult> {
         let started = Instant::now();
-        let runs = if let Some(seed) = self.for_real_nodes.pop_front() {
-            run_and_prune(
-                &self.options_of(seed),
-                Seeds::repeated(seed, 1),
-                None,
-                &with_real_nodes(tester),
-            )
-        } else {
-            self.run_next_seeds(tester)
-        };
-        self.seeds.replace(runs.iter().map(validity_if_waived));
-        for run in &runs {
-            self.consecutive_errors =
-                if run.error.is_some() { self.consecutive_errors + 1 } else { 0 };
-        }
-        if self.consecutive_errors >= MAX_CONSECUTIVE_ERRORS {
+        let request = RunRequest::new(self.options.clone());
+        let mut runs =
+            self.schedule.take_turn(self.schedule.jobs(), |slot| tester.run_slot(&request, slot));
+        prune(&mut runs, &self.options, tester);
+        if self.schedule.is_stopped() {
             (tester.log)(&format!(
                 "{}: giving up after {MAX_CONSECUTIVE_ERRORS} runs without a verdict",
                 self.name
@@ -133,24 +87,6 @@ impl Campaign {
         }
         self.spent += started.elapsed();
         runs
-    }
-
-    /// Runs as many seeds as there are jobs. Those for real nodes are put off, since they must not
-    /// be starved of CPU time.
-    fn run_next_seeds(&mut self, tester: &Tester) -> Vec<RunResult> {
-        let Some(first) = self.seeds.clone().next() else { return Vec::new() };
-        // A sweep uses all jobs by itself.
-        let jobs = if self.sweep_seed == Some(first) {
-            1
-        } else {
-            jobs_for(&self.options, self.jobs, self.seeds.remaining())
-        };
-        let (real, simulated): (Vec<u64>, Vec<u64>) =
-            self.seeds.take_next(jobs).partition(|&seed| self.is_for_real_nodes(seed));
-        self.for_real_nodes.extend(real);
-        let run =
-            |seed| run_and_prune(&self.options_of(seed), Seeds::repeated(seed, 1), None, tester);
-        in_parallel(simulated.into_iter(), jobs, run).concat()
     }
 
     /// Takes all remaining runs, as messages for workers. The number of seeds must be limited.
@@ -163,21 +99,21 @@ impl Campaign {
         let prefix = format!("{}/", self.name);
         let mut known = known.clone();
         known.retain(|signature, _| signature.starts_with(&prefix));
-        let seeds = self.seeds.take_next(u64::MAX);
-        let run = |seed| QueuedRun {
+        let slots = self.schedule.take_all();
+        let run = |slot: Slot| QueuedRun {
             campaign: self.name.clone(),
-            seed,
+            seed: slot.seed,
             request: serde_json::json!(RunRequest::new(TestOptions {
                 out: None,
-                ..self.options_of(seed)
+                ..slot.options(&self.options)
             })),
             known: known.clone(),
-            sweep_shard: (self.sweep_seed == Some(seed))
+            sweep_shard: (self.schedule.sweep_seed() == Some(slot.seed))
                 .then(|| format!("{}/{}", shard.number, shard.count)),
             sweep_budget: budget,
-            is_for_real_nodes: self.is_for_real_nodes(seed),
+            is_for_real_nodes: slot.is_for_real_nodes,
         };
-        seeds.map(run).collect()
+        slots.into_iter().map(run).collect()
     }
 
     /// Repeats `run` with the same seed, and writes a campaign file for each of its `new`
@@ -188,24 +124,29 @@ impl Campaign {
         new: &[Violation],
         tester: &Tester,
     ) -> anyhow::Result<BTreeMap<String, Reproduction>> {
-        let options = self.options_of(run.seed);
+        let options = self.schedule.slot(run.seed).options(&self.options);
         // A sweep has repeated its violations already.
         let shown_by = |run: &RunResult, violation: &Violation| {
             run.sweep.as_ref().and(RunDirectory::open(run.directory_of(&violation.id)?).ok())
         };
-        let seeds = Seeds::repeated(run.seed, self.repetitions);
+        let repeat = |options: &TestOptions, jobs, tester: &Tester| {
+            let series = Series { jobs, ..Series::of(Seeds::repeated(run.seed, self.repetitions)) };
+            let mut runs = tester.run_series(&RunRequest::new(options.clone()), &series, |_| ());
+            prune(&mut runs, options, tester);
+            runs
+        };
         let repeated = if interrupt::received().is_some()
             || new.iter().all(|violation| shown_by(run, violation).is_some())
         {
             Vec::new()
         } else if run.is_on_real_nodes {
-            run_and_prune(&options, seeds, Some(1), &with_real_nodes(tester))
+            repeat(&options, Some(1), &with_real_nodes(tester))
         } else if self.options.capabilities().replays {
             // A simulated run is deterministic, so one repetition is enough.
             let request = RunRequest::new(options.clone()).with_seed(run.seed);
             vec![tester.run_quietly(&RunRequest { is_repetition: true, ..request })]
         } else {
-            run_and_prune(&self.options, seeds, self.jobs, tester)
+            repeat(&self.options, self.jobs, tester)
         };
         if run.run_directory.is_none() {
             run.run_directory =
@@ -258,30 +199,14 @@ impl Campaign {
     }
 }
 
-/// Returns the verdict that a run has if its violations have waivers.
-pub fn validity_if_waived(run: &RunResult) -> Validity {
-    let doubt = run.undecided.iter().map(|check| Validity::Unknown(check.unknown_kind)).max();
-    doubt.unwrap_or(run.validity_or_unknown())
-}
-
 fn with_real_nodes(tester: &Tester) -> Tester {
     let mut tester = tester.clone();
     tester.prefers_real_nodes = true;
     tester
 }
 
-/// Runs `seeds` and deletes the directories of valid runs, which would otherwise fill the disk.
-pub fn run_and_prune(
-    options: &TestOptions,
-    seeds: Seeds,
-    jobs: Option<u64>,
-    tester: &Tester,
-) -> Vec<RunResult> {
-    let mut runs = tester.run_series(
-        &RunRequest::new(options.clone()),
-        &Series { jobs, ..Series::of(seeds) },
-        |_| (),
-    );
+/// Deletes the directories of the valid `runs` of `options`, which would otherwise fill the disk.
+pub fn prune(runs: &mut [RunResult], options: &TestOptions, tester: &Tester) {
     // Keep a sweep: it lists its points and the errors that it tolerated.
     for run in runs.iter_mut().filter(|run| run.is(Validity::Valid) && run.sweep.is_none()) {
         remove_if_fetched(run, tester);
@@ -292,7 +217,6 @@ pub fn run_and_prune(
         // The link is dangling, or there is none.
         let _ = fs::remove_file(out.join("latest"));
     }
-    runs
 }
 
 /// Deletes the directory of a run, unless the cleanup of remote machines still needs it.

@@ -29,7 +29,7 @@ use labrys_checker::violation::Violation;
 use labrys_config::{TestOptions, interrupt};
 use labrys_sort::{InsertAll as _, SharedSort as _};
 
-use self::campaign::{Campaign, run_and_prune};
+use self::campaign::{Campaign, prune};
 pub use self::file::{GateFile, RawGateFile};
 pub use self::index::after_waivers;
 pub use self::queue::ServerAddr;
@@ -41,13 +41,14 @@ use labrys_run::recorded::result::RunResult;
 use labrys_run::runner::RunRequest;
 
 use self::waivers::{Day, Waivers, covering, signature};
-use crate::{Ledger, Seeds, Subject, Tester};
+use crate::schedule::Slot;
+use crate::{Ledger, Seeds, Series, Subject, Tester};
 
 /// The largest seed of a gate. The seed of a run is the gate's seed times a million plus the run's
 /// number, and must fit in 63 bits.
 pub const MAX_SEED: u64 = 9_000_000_000_000;
 /// A power of ten, so that the gate's seed can be read off a run's seed.
-const RUNS_PER_GATE: u64 = 1_000_000;
+pub(crate) const RUNS_PER_GATE: u64 = 1_000_000;
 
 /// The settings of a gate that are not in its file.
 pub struct Settings {
@@ -126,16 +127,19 @@ impl Gate {
         seeds_of(subject.seed)?;
         let ledger = Arc::new(Ledger::open(subject, tester.log)?);
         let seed = ledger.seed;
-        let seeds = seeds_of(seed)?;
+        let series = Series {
+            budget: ledger.budget_left(),
+            jobs: settings.jobs,
+            ..Series::of(seeds_of(seed)?)
+        };
         let out =
             fs::canonicalize(&settings.out).with_context(|| settings.out.display().to_string())?;
-        let campaign =
-            |name: &String| Campaign::new(name, &file, seeds.clone(), settings.jobs, &out);
+        let campaign = |name: &String| Campaign::new(name, &file, &series, &out);
         let mut campaigns =
             file.campaigns.keys().map(campaign).collect::<anyhow::Result<Vec<_>>>()?;
         // Sweeps go last, so that they can use whatever time is left after each other campaign's
         // first batch.
-        campaigns.shared_sort_by_key(|campaign| campaign.sweep_seed.is_some());
+        campaigns.shared_sort_by_key(|campaign| campaign.schedule.sweep_seed().is_some());
         let results = Results {
             schema: Results::SCHEMA,
             seed,
@@ -162,22 +166,19 @@ impl Gate {
     /// After that, the campaign that has used the least time goes next.
     pub fn run_locally(&mut self, observer: &Observer<'_>) {
         self.save(observer);
-        let deadline = self.ledger.budget_left().and_then(|left| Instant::now().checked_add(left));
-        let may_start = || {
-            deadline.is_none_or(|deadline| Instant::now() < deadline)
-                && interrupt::received().is_none()
-        };
         let indices = 0..self.campaigns.len();
-        let first_turns: Vec<_> = indices
-            .clone()
-            .take_while(|_| may_start())
-            .map(|index| self.turn(index, observer))
-            .collect();
-        for (index, runs) in first_turns.into_iter().enumerate() {
+        let mut first_turns = Vec::new();
+        for index in indices.clone() {
+            if self.campaigns[index].schedule.wants_turn() {
+                first_turns.push((index, self.turn(index, observer)));
+            }
+        }
+        for (index, runs) in first_turns {
             self.record(index, runs);
         }
-        while may_start() {
-            let unfinished = indices.clone().filter(|index| self.campaigns[*index].has_more_runs());
+        loop {
+            let unfinished =
+                indices.clone().filter(|index| self.campaigns[*index].schedule.wants_turn());
             let Some(index) = unfinished.min_by_key(|index| self.campaigns[*index].spent) else {
                 break;
             };
@@ -206,11 +207,11 @@ impl Gate {
             let runs: Vec<QueuedRun> = runs.collect();
             self.submit(runs.clone(), server, observer)?;
             let results = self.results().campaigns;
-            for Campaign { name, seeds, .. } in &mut self.campaigns {
+            for Campaign { name, schedule, .. } in &mut self.campaigns {
                 let own = runs.iter().filter(|run| run.campaign == *name);
                 let own: BTreeSet<u64> = own.map(|run| run.seed).collect();
                 let ended = results[name].iter().filter(|run| own.contains(&run.seed));
-                seeds.replace(ended.map(campaign::validity_if_waived));
+                schedule.replace_missed(ended);
             }
             let is_over = self.ledger.budget_left() == Some(Duration::ZERO);
             if self.remaining_runs() == 0 || is_over || interrupt::received().is_some() {
@@ -321,7 +322,10 @@ impl Gate {
 
     /// Returns the number of runs that have not started.
     pub fn remaining_runs(&self) -> u64 {
-        self.campaigns.iter().map(Campaign::remaining_runs).fold(0, u64::saturating_add)
+        self.campaigns
+            .iter()
+            .map(|campaign| campaign.schedule.remaining_runs())
+            .fold(0, u64::saturating_add)
     }
 
     /// Writes `gate.json`, and each campaign's list of runs for the index.
@@ -437,14 +441,16 @@ fn execute_queued(run: &QueuedRun, out: &Path, tester: &Tester) -> anyhow::Resul
     let options =
         TestOptions { out: Some(out.to_owned()), name: Some(run.campaign.clone()), ..options };
     let mut tester = with_waivers(tester, &run.campaign, run.known.clone());
-    tester.prefers_real_nodes = run.is_for_real_nodes;
     if let Some(shard) = &run.sweep_shard {
         tester.sweep.shard = shard.parse().map_err(anyhow::Error::msg)?;
     }
     tester.sweep.deadline = run.sweep_budget.and_then(|budget| Instant::now().checked_add(budget));
-    run_and_prune(&options, Seeds::repeated(run.seed, 1), None, &tester)
-        .pop()
-        .context("the run has no result")
+    // The submitter has already removed the sweep from the options of the runs that follow it.
+    let slot =
+        Slot { seed: run.seed, follows_sweep: false, is_for_real_nodes: run.is_for_real_nodes };
+    let mut result = tester.run_slot(&RunRequest::new(options.clone()), slot);
+    prune(std::slice::from_mut(&mut result), &options, &tester);
+    Ok(result)
 }
 
 #[cfg(test)]
