@@ -1,5 +1,5 @@
 //! Histories: the record of what clients did to a system, and when. This crate reads, writes and
-//! validates them, and knows no model, system or fault.
+//! validates them, and knows no model or system.
 //!
 //! A *history* is a list of [`Event`]s. A client operation is a pair of them: an *invocation* and a
 //! *completion* (`ok`, `fail` or `info`) of the same process. The terms are Jepsen's.
@@ -22,6 +22,7 @@ mod diagnostic;
 mod drain;
 mod edn;
 mod event;
+pub mod faults;
 mod foreign;
 mod formats;
 mod functions;

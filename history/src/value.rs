@@ -149,6 +149,12 @@ impl Value {
         self.as_text().map(without_colon)
     }
 
+    /// Formats the value, without quotes if it is a string.
+    #[must_use]
+    pub fn unquoted(&self) -> String {
+        self.as_text().map_or_else(|| self.to_string(), str::to_owned)
+    }
+
     /// Returns the elements of a vector or list.
     #[must_use]
     #[inline]

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use crate::describe::{self, display_key, display_name, shortened};
 use crate::excerpt::{self, FAULTS_LIMIT, Focus, Interval};
 use crate::facts::{Facts, REASON_LIMIT, outcome_index};
-use crate::faults::Fault;
+use crate::faults::{Fault, effect};
 use crate::logs::Logs;
 use crate::proof::{Proof, Statement};
 use crate::violations::{Violation, find};
@@ -312,19 +312,19 @@ fn text_or_empty(value: &labrys_history::Value) -> String {
 fn fault_row(facts: &Facts<'_>, fault: &Fault) -> Value {
     let end = fault.end_ns(facts.end_ns);
     json!({
-        "id": display_name(&fault.id),
-        "kind": facts.fault_kinds.binary_search(&fault.kind).unwrap_or(0),
-        "colour": facts.colour_of(&fault.kind),
+        "id": fault.id.map(display_name),
+        "kind": facts.fault_kinds.binary_search_by(|kind| kind.as_str().cmp(fault.kind())).unwrap_or(0),
+        "colour": facts.colour_of(fault.kind()),
         "what": shortened(&fault.what, 200),
         "nodes": shortened(&fault.nodes.join(" "), 400),
-        "effect": fault.effect(),
+        "effect": effect(fault),
         "evidence": shortened(&fault.evidence, 200),
         "error": shortened(&fault.errors.join("; "), 200),
         // Start and end of apply, then start and end of undo. If the fault was never undone, the
         // last two are the end of the history.
         "times": [
-            fault.apply_ns,
-            fault.applied_ns.unwrap_or(fault.apply_ns),
+            fault.began_ns,
+            fault.applied_ns,
             fault.undo_ns.unwrap_or(end),
             end,
         ],

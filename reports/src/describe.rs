@@ -109,7 +109,7 @@ impl Times {
     pub(crate) fn end(self, completion: Completion<'_>) -> String {
         match completion {
             Completion::Info { time_ns: Some(time), error, .. } => {
-                let error = error.map(|error| clean(&crate::faults::unquoted(error)));
+                let error = error.map(|error| clean(&error.unquoted()));
                 let error = error.filter(|error| error.chars().count() <= ERROR_LIMIT);
                 let error = error.map(|error| format!(": {error}")).unwrap_or_default();
                 format!("open (client gave up at {}{error})", self.time(time))

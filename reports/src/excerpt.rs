@@ -132,7 +132,7 @@ pub(crate) struct Excerpt<T> {
 /// Returns the `limit` faults that are closest to the violations.
 pub(crate) fn faults<'f>(facts: &'f Facts<'_>, limit: usize) -> Excerpt<&'f Fault> {
     Focus::of(facts)
-        .closest(&facts.faults, limit, |fault| (fault.apply_ns, fault.end_ns(facts.end_ns)))
+        .closest(&facts.faults, limit, |fault| (fault.began_ns, fault.end_ns(facts.end_ns)))
 }
 
 /// Returns the positions of all operations, the most important first, and how many of them belong

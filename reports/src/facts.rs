@@ -9,7 +9,7 @@ use labrys_history::{Completion, Event, EventKind, Operation};
 
 use crate::Inputs;
 use crate::describe::{Times, display_key, display_name, shortened};
-use crate::faults::{Clocks, Fault, Leader, during, faults, observations, unquoted};
+use crate::faults::{Clocks, Fault, Leader, during, faults, observations};
 use crate::lanes::Lanes;
 use crate::nodes::Nodes;
 use crate::proof::{Proof, Statement, leading_check, statements};
@@ -91,13 +91,13 @@ impl<'a> Facts<'a> {
         let end_ns = history.events().last().map_or(0, |event| event.time_ns);
         let (leaders, clocks, observations) = observations(history);
         let faults = faults(history);
-        let kinds: BTreeSet<&String> = faults.iter().map(|fault| &fault.kind).collect();
+        let kinds: BTreeSet<&str> = faults.iter().map(Fault::kind).collect();
         let facts = Facts {
             // They are derived from the other facts, below.
             nodes: Nodes::default(),
             statements: statements(inputs.verdict, history, &operations),
             lanes: Lanes::new(&operations, inputs.run.concurrency),
-            fault_kinds: kinds.into_iter().cloned().collect(),
+            fault_kinds: kinds.into_iter().map(str::to_owned).collect(),
             faults,
             leaders,
             observations,
@@ -148,7 +148,7 @@ impl<'a> Facts<'a> {
             events.iter().filter_map(|index| self.inputs.history.event(*index)?.value.get("node"));
         let nodes: BTreeSet<_> = served
             .map(|node| node.name.clone())
-            .chain(named.map(|node| display_name(unquoted(node))))
+            .chain(named.map(|node| display_name(node.unquoted())))
             .collect();
         // A command or an assertion of a client does not say which nodes it has used.
         let all: BTreeSet<_> = self.nodes.list.iter().map(|node| node.name.clone()).collect();

@@ -15,7 +15,6 @@ use labrys_sanitize::secrets;
 
 use crate::describe::{display_name, shortened};
 use crate::facts::Facts;
-use crate::faults::unquoted;
 use crate::inputs::NodeLog;
 
 /// Maximum number of lines from all log files together.
@@ -114,7 +113,7 @@ pub(crate) fn signed(time_ns: u64) -> i64 {
 fn faults(facts: &Facts<'_>) -> Vec<(i64, String)> {
     let mut lines = Vec::new();
     for fault in &facts.faults {
-        lines.push((signed(fault.apply_ns), format!("start: {}", fault.what)));
+        lines.push((signed(fault.began_ns), format!("start: {}", fault.what)));
         let evidence = if fault.evidence.is_empty() {
             String::new()
         } else {
@@ -174,7 +173,7 @@ fn describe(event: &Event, seen: Observation) -> Option<String> {
         | InboundCut(_)
         | FinalReads { .. }
         | CheckResult { .. }
-        | Other => format!("{f}: {}", unquoted(&event.value)),
+        | Other => format!("{f}: {}", event.value.unquoted()),
     })
 }
 
@@ -288,7 +287,7 @@ struct Anchors {
 impl Anchors {
     fn of(facts: &Facts<'_>) -> Anchors {
         let ends =
-            facts.faults.iter().flat_map(|fault| [fault.apply_ns, fault.end_ns(facts.end_ns)]);
+            facts.faults.iter().flat_map(|fault| [fault.began_ns, fault.end_ns(facts.end_ns)]);
         let faults_ns: BTreeSet<i64> = ends.chain([0]).map(signed).collect();
         let statements = facts.statements.iter().filter(|statement| statement.is_violation);
         let proofs = facts

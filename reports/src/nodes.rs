@@ -10,7 +10,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::describe::display_name;
 use crate::facts::Facts;
-use crate::faults::{Family, Fault, Leader, unquoted};
+use crate::faults::{Family, Fault, Leader};
 
 /// Maximum number of nodes. An operation on a node beyond this limit is shown as if its node were
 /// unknown.
@@ -119,7 +119,7 @@ impl Nodes {
         let list = names(facts, &distinct).into_iter().map(node);
         let groups = groups(facts.inputs.history);
         let mut nodes = Nodes { list: list.collect(), groups, ..Nodes::default() };
-        let position = |value| Some((value, nodes.position(&unquoted(value))? as u8));
+        let position = |value| Some((value, nodes.position(&Value::unquoted(value))? as u8));
         let positions: FxHashMap<&Value, u8> = distinct.into_iter().filter_map(position).collect();
         nodes.of_operation = served.iter().map(|value| positions.get((*value)?).copied()).collect();
         nodes.add_faults(facts);
@@ -155,11 +155,21 @@ impl Nodes {
 
     fn add_faults(&mut self, facts: &Facts<'_>) {
         for fault in facts.faults.iter().filter(|fault| fault.took_effect != Some(false)) {
-            let interval = (fault.apply_ns, fault.end_ns(facts.end_ns));
+            let interval = (fault.began_ns, fault.end_ns(facts.end_ns));
             let state = match fault.family {
-                Family::Kill | Family::PowerCut | Family::Restart => Some(State::Down),
+                Family::Kill | Family::PowerCut | Family::Reboot | Family::Restart => {
+                    Some(State::Down)
+                }
                 Family::Pause => Some(State::Paused),
-                Family::Clock | Family::Disk | Family::Message | Family::Other => None,
+                Family::Partition
+                | Family::Network
+                | Family::Clock
+                | Family::Disk
+                | Family::Message
+                | Family::Application
+                | Family::Membership
+                | Family::Resource
+                | Family::Own => None,
             };
             if let Some(state) = state {
                 for name in &fault.nodes {
@@ -237,7 +247,7 @@ impl Nodes {
                 .faults
                 .iter()
                 .filter(|fault| fault.family == Family::Disk && fault.nodes.contains(&name));
-            let mut active = faults.map(|fault| fault.apply_ns..fault.end_ns(facts.end_ns));
+            let mut active = faults.map(|fault| fault.began_ns..fault.end_ns(facts.end_ns));
             if let Some(active) = active.find(|active| !is_down && active.contains(&exit.time_ns)) {
                 let to_ns = self
                     .next_success_ns(facts, position, exit.time_ns)
@@ -290,7 +300,7 @@ fn names(facts: &Facts<'_>, served: &BTreeSet<&Value>) -> Vec<String> {
     let leader_names = facts.leaders.iter().map(|leader| leader.node.clone());
     let others = served
         .iter()
-        .map(|value| unquoted(value))
+        .map(|value| value.unquoted())
         .chain(in_faults)
         .chain(leader_names)
         .map(display_name);

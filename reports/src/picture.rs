@@ -147,7 +147,7 @@ pub(crate) fn svg(facts: &Facts<'_>) -> String {
     }
     let mut faults = excerpt::faults(facts, FAULTS_LIMIT).kept;
     faults.retain(|fault| {
-        fault.apply_ns <= scale.to_ns && fault.end_ns(facts.end_ns) >= scale.from_ns
+        fault.began_ns <= scale.to_ns && fault.end_ns(facts.end_ns) >= scale.from_ns
     });
     Scene { facts, scale, violation, statement, lanes, faults }.draw()
 }
@@ -276,7 +276,7 @@ impl Scene<'_> {
     }
 
     fn ends(&self, fault: &Fault) -> (f64, f64) {
-        let x = self.scale.x(fault.apply_ns);
+        let x = self.scale.x(fault.began_ns);
         (x, self.scale.x(fault.end_ns(self.facts.end_ns)).max(x + 2.0))
     }
 
@@ -287,7 +287,7 @@ impl Scene<'_> {
                 @let (x, end) = self.ends(fault);
                 @let missed = if fault.took_effect == Some(false) { " (no effect)" } else { "" };
                 text.lt-lane x=(px(GUTTER_PX - 10.0)) y=(px(y + 13.0)) {
-                    (shortened(&fault.kind, 14))
+                    (shortened(fault.kind(), 14))
                 }
                 rect
                     x=(px(x))

@@ -147,7 +147,7 @@ pub(crate) fn chart<'a, Y: Ranged<ValueType = f64> + ValueFormatter<f64>>(
     let range = chart.y_range();
     let shaded = if facts.faults.len() > SHADES_LIMIT { &[] } else { &facts.faults[..] };
     chart.draw_series(shaded.iter().map(|fault| {
-        let from = seconds(fault.apply_ns);
+        let from = seconds(fault.began_ns);
         let to = seconds(fault.end_ns(facts.end_ns));
         Rectangle::new(
             [(from, range.start), (to, range.end)],
@@ -252,7 +252,7 @@ pub(crate) fn rounded(number: f64) -> f64 {
 }
 
 pub(crate) fn shade(facts: &Facts<'_>, fault: &Fault) -> RGBColor {
-    SHADES[facts.colour_of(&fault.kind)]
+    SHADES[facts.colour_of(fault.kind())]
 }
 
 /// Returns a text style. `size_px` is the SVG font size. It is scaled up because plotters

@@ -243,7 +243,7 @@ fn statement_lines(out: &mut String, facts: &Facts<'_>, statement: &Statement<'_
 fn earlier_faults(out: &mut String, facts: &Facts<'_>, proof: &Proof, events: &[u64]) {
     let nodes = facts.nodes_of(proof, events);
     let describe = |fault: &Fault| {
-        format!("{} at {:.1} s", shortened(&fault.what, 60), fault.apply_ns as f64 / 1e9)
+        format!("{} at {:.1} s", shortened(&fault.what, 60), fault.began_ns as f64 / 1e9)
     };
     let earlier: Vec<String> =
         facts.earlier_faults(proof, &nodes).into_iter().map(describe).collect();
@@ -258,7 +258,7 @@ fn earlier_faults(out: &mut String, facts: &Facts<'_>, proof: &Proof, events: &[
     if let Some((cut, losses)) = facts.last_discarded(proof, &nodes)
         && let Some((node, sentence)) = losses.first()
     {
-        let (at_s, sentence) = (cut.apply_ns as f64 / 1e9, shortened(sentence, 200));
+        let (at_s, sentence) = (cut.began_ns as f64 / 1e9, shortened(sentence, 200));
         let _ =
             writeln!(out, "  The power cut at {at_s:.1} s, on {}: {sentence}.", display_name(node));
     }
@@ -477,7 +477,7 @@ fn tested(out: &mut String, facts: &Facts<'_>) {
     out.push_str(&scope::line("simulator", crate::coverage::not_simulated(facts).as_slice()));
     if !facts.faults.is_empty() {
         let of_kind = |kind: &String| {
-            let faults = facts.faults.iter().filter(|fault| fault.kind == *kind);
+            let faults = facts.faults.iter().filter(|fault| fault.kind() == kind);
             format!("{} {}", faults.count(), display_name(kind))
         };
         let mut line = facts.fault_kinds.iter().map(of_kind).collect::<Vec<_>>().join(", ");

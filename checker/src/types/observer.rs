@@ -1,18 +1,10 @@
 //! The events of a history that are not client operations: [`Observation`]s, and faults. The
 //! harness and the simulator write them; the checkers and the reports read them.
-//!
-//! Nemesis events come in pairs that bracket the step of applying or undoing a fault:
-//! `{"fault": 3, "action": "apply" | "undo", "phase": "invoke" | "complete", "took_effect": true,
-//! …}`. `fault` identifies the fault within the run. On completion, `took_effect` says whether an
-//! effect has been observed so far: a pause is confirmed as soon as it is applied, but a partition
-//! only when it is undone and its counters of dropped packets are read. An event without a phase
-//! counts as both phases. An event with an error is ignored. An applied partition lists the links
-//! that drop packets as `"cut": [[sender, receiver], …]`.
 
 use std::collections::BTreeMap;
 
+use labrys_history::faults::{RecordedFault, faults};
 use labrys_history::{Draft, Event, EventKind, History, Process, Value};
-use rustc_hash::FxHashMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -26,10 +18,6 @@ use crate::types::verdict::{UnknownKind, Validity};
 /// The index of an [`Observation::Digest`] that was taken at the end of a run, after the replicas
 /// had had time to converge.
 pub const AT_REST: u64 = 0;
-
-/// The field of a nemesis event that gives [`AppliedFault::idle_ns`], as two numbers of
-/// milliseconds.
-pub const IDLE_MS: &str = "idle_ms";
 
 /// A fact about a node or about the run.
 ///
@@ -419,132 +407,11 @@ pub(crate) fn first_host_lost(history: &History, only_final: bool) -> Option<(u6
     losses.min()
 }
 
-/// The families of faults that the checkers tell apart.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FaultFamily {
-    /// Packets are dropped.
-    Partition,
-    /// Clocks are changed.
-    Clock,
-    /// Any other fault.
-    Other,
-}
-
-impl FaultFamily {
-    /// Returns the family of a nemesis event with the function `f`.
-    #[must_use]
-    pub fn of(f: &str) -> FaultFamily {
-        match f {
-            "partition" => FaultFamily::Partition,
-            // Ours, and those of `jepsen.nemesis.time` and `jepsen.nemesis.combined`.
-            "clock" | "bump" | "strobe" | "reset" | "bump-clock" | "strobe-clock"
-            | "reset-clock" => FaultFamily::Clock,
-            _ => FaultFamily::Other,
-        }
-    }
-}
-
-/// A fault that was applied.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AppliedFault {
-    /// The fault's id in the plan, if it is a number.
-    pub id: Option<u64>,
-    /// The fault's kind: the function of its events.
-    pub kind: String,
-    /// The nodes on which it was applied.
-    pub nodes: Vec<String>,
-    /// The last description of its effects.
-    pub evidence: String,
-    /// When the nemesis began to apply it.
-    pub began_ns: u64,
-    /// When it was applied.
-    pub applied_ns: u64,
-    /// Time at which the last attempt to undo it began, if any.
-    pub undo_ns: Option<u64>,
-    /// Time at which it was successfully undone, if ever.
-    pub undone_ns: Option<u64>,
-    /// A period in which it only waited for its I/O point, if any.
-    pub idle_ns: Option<(u64, u64)>,
-    /// Whether it took effect; `None` if its events do not say.
-    pub took_effect: Option<bool>,
-}
-
-impl AppliedFault {
-    /// Returns the periods in which it acted, given that it was gone at `end_ns`.
-    pub(crate) fn active_ns(&self, end_ns: u64) -> Vec<(u64, u64)> {
-        let end_ns = end_ns.max(self.began_ns);
-        match self.idle_ns {
-            Some((from_ns, until_ns)) => {
-                vec![(self.began_ns, from_ns), (until_ns.min(end_ns), end_ns)]
-            }
-            None => vec![(self.began_ns, end_ns)],
-        }
-    }
-}
-
-/// Returns the applied faults in order of application. Ignores other nemesis events, unknown phases
-/// and failed steps.
+/// Returns the faults that Labrys has applied, in the order in which they began. Another tool's
+/// events prove neither that a fault was applied nor that it has ended.
 #[must_use]
-pub fn applied_faults(history: &History) -> Vec<AppliedFault> {
-    let mut faults: Vec<AppliedFault> = Vec::new();
-    // Positions of the active faults, by id.
-    let mut open: FxHashMap<&Value, usize> = FxHashMap::default();
-    let mut began_ns: FxHashMap<&Value, u64> = FxHashMap::default();
-    for event in history.named(Process::NEMESIS).filter(|event| event.error().is_none()) {
-        let Some(name) = event.value.get("fault") else { continue };
-        let began_ns = *began_ns.entry(name).or_insert(event.time_ns);
-        let (begins, ends) = match event.value.get("phase").map(Value::as_text) {
-            None => (true, true),
-            Some(Some("invoke")) => (true, false),
-            Some(Some("complete")) => (false, true),
-            Some(_) => continue,
-        };
-        let is_undoing = match event.value.get("action").and_then(Value::as_text) {
-            Some("apply") if ends => false,
-            Some("undo") => true,
-            _ => continue,
-        };
-        if !is_undoing {
-            open.entry(name).or_insert_with(|| {
-                let nodes =
-                    event.value.get("nodes").and_then(Value::as_sequence).unwrap_or_default();
-                faults.push(AppliedFault {
-                    id: name.as_int().and_then(|id| id.try_into().ok()),
-                    kind: event.f.to_string(),
-                    nodes: nodes.iter().filter_map(Value::as_text).map(str::to_owned).collect(),
-                    began_ns,
-                    applied_ns: event.time_ns,
-                    ..AppliedFault::default()
-                });
-                faults.len() - 1
-            });
-        }
-        let Some(&position) = open.get(name) else { continue };
-        let fault = &mut faults[position];
-        let took_effect = event.value.get("took_effect");
-        if let Some(Value::Bool(took_effect)) = took_effect {
-            fault.took_effect = Some(*took_effect || fault.took_effect == Some(true));
-        }
-        if let Some(evidence) = event.value.get("evidence").and_then(Value::as_text) {
-            evidence.clone_into(&mut fault.evidence);
-        }
-        if let Some([Value::Int(from_ms), Value::Int(until_ms)]) =
-            event.value.get(IDLE_MS).and_then(Value::as_sequence)
-        {
-            let in_fault = |ms: &i64| {
-                ms.cast_unsigned().saturating_mul(1_000_000).min(event.time_ns).max(fault.began_ns)
-            };
-            fault.idle_ns = Some((in_fault(from_ms), in_fault(until_ms)));
-        }
-        if is_undoing && begins {
-            fault.undo_ns = Some(event.time_ns);
-        }
-        if is_undoing && ends {
-            fault.undone_ns = Some(event.time_ns);
-            open.remove(name);
-        }
-    }
-    faults
+pub fn applied_faults(history: &History) -> Vec<RecordedFault> {
+    faults(history).into_iter().filter(|fault| fault.id.is_some() && fault.is_applied).collect()
 }
 
 #[cfg(test)]

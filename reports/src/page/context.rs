@@ -151,10 +151,10 @@ fn fault_row(facts: &Facts<'_>, fault: &Fault, at_ns: u64) -> Markup {
     html! {
         tr {
             td {
-                a href=(format!("#t={}-{end_ns}", fault.apply_ns)) { (shortened(&fault.what, 200)) }
+                a href=(format!("#t={}-{end_ns}", fault.began_ns)) { (shortened(&fault.what, 200)) }
                 br;
                 span.soft {
-                    "began " (facts.times.duration(at_ns.saturating_sub(fault.apply_ns)))
+                    "began " (facts.times.duration(at_ns.saturating_sub(fault.began_ns)))
                     " before the violation"
                     @if end_ns < at_ns {
                         ","

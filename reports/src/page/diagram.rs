@@ -207,10 +207,10 @@ fn bands(facts: &Facts<'_>, proof: &Proof) -> Vec<(String, Vec<Band>)> {
     let faults = facts.faults_during(proof.from_ns, proof.at_ns);
     let mut rows: Vec<(String, Vec<Band>)> = Vec::new();
     for fault in &faults[faults.len().saturating_sub(FAULTS_LIMIT)..] {
-        let class = format!("fault fault-{}", facts.colour_of(&fault.kind));
+        let class = format!("fault fault-{}", facts.colour_of(fault.kind()));
         rows.push((
             "fault".to_owned(),
-            vec![band(fault.apply_ns, fault.end_ns(u64::MAX), class, &fault.what)],
+            vec![band(fault.began_ns, fault.end_ns(u64::MAX), class, &fault.what)],
         ));
     }
     // Leave out the states that faults cause (down, paused, cut off), because the fault rows

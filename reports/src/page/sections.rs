@@ -15,7 +15,7 @@ use crate::coverage::tally_text;
 use crate::describe::{Times, count, display_name, format_latency, plural, shortened};
 use crate::excerpt::{self, FAULTS_LIMIT, Focus};
 use crate::facts::{Facts, KeyFacts, REASON_LIMIT};
-use crate::faults::{Family, Fault, unquoted};
+use crate::faults::{Family, Fault, effect};
 use crate::logs::Logs;
 use crate::partition;
 
@@ -163,7 +163,7 @@ pub(crate) fn faults(facts: &Facts<'_>) -> Markup {
         };
         html! {
             tr {
-                th scope="row" { (display_name(&fault.kind)) }
+                th scope="row" { (display_name(fault.kind())) }
                 td id={ "fault-" (number) } {
                     (shortened(&fault.what, TEXT_LIMIT))
                     @if with_graph.iter().any(|other| std::ptr::eq(*other, fault)) {
@@ -171,15 +171,15 @@ pub(crate) fn faults(facts: &Facts<'_>) -> Markup {
                     }
                 }
                 td.number {
-                    a href=(format!("#t={}-{}", fault.apply_ns, end_ns)) {
-                        (facts.times.time(fault.apply_ns))
+                    a href=(format!("#t={}-{}", fault.began_ns, end_ns)) {
+                        (facts.times.time(fault.began_ns))
                     }
                 }
                 td.number {
-                    (facts.times.duration(end_ns.saturating_sub(fault.apply_ns)))
+                    (facts.times.duration(end_ns.saturating_sub(fault.began_ns)))
                     @if fault.undone_ns.is_none() { " (never undone)" }
                 }
-                @if has_effects { td.(class) { (sign) (fault.effect()) } }
+                @if has_effects { td.(class) { (sign) (effect(fault)) } }
                 td {
                     (shortened(&fault.evidence, TEXT_LIMIT))
                     @for error in &fault.errors { p.error { (shortened(error, TEXT_LIMIT)) } }
@@ -478,8 +478,8 @@ pub(super) fn observer(facts: &Facts<'_>) -> Markup {
 
 fn observations(facts: &Facts<'_>) -> Markup {
     let row = |seen: &Event| {
-        let mut detail = unquoted(&seen.value);
-        detail.extend(seen.error().map(|error| format!(" ({})", unquoted(error))));
+        let mut detail = seen.value.unquoted();
+        detail.extend(seen.error().map(|error| format!(" ({})", error.unquoted())));
         html! {
             tr {
                 td.number {

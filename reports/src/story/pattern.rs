@@ -5,8 +5,6 @@ use std::ops::RangeInclusive;
 
 use labrys_history::{Operation, Value};
 
-use crate::faults::unquoted;
-
 /// How long after an operation a value that is not unique is still attributed to it. A longer time
 /// would catch late replication, but also other operations' writes.
 const MATCH_GRACE_NS: u64 = 1_000_000;
@@ -72,8 +70,9 @@ fn sent(operation: &Operation) -> Vec<Vec<String>> {
     };
     let has_value = |parts: &Vec<&Value>| parts.last().is_some_and(|last| !last.is_nil());
     let is_word = |value: &&Value| value.as_int().is_some() || value.as_text().is_some();
-    let words =
-        |parts| operation.key().into_iter().chain(parts).filter(is_word).map(unquoted).collect();
+    let words = |parts| {
+        operation.key().into_iter().chain(parts).filter(is_word).map(Value::unquoted).collect()
+    };
     values
         .into_iter()
         .filter(has_value)

@@ -9,14 +9,14 @@ use std::ops::RangeInclusive;
 use labrys_checker::observer::{CommandPhase, Observation};
 use labrys_checker::verdict::Evidence;
 use labrys_checker::violation::{ViolationId, slug};
-use labrys_history::{EventKind, Operation};
+use labrys_history::{EventKind, Operation, Value};
 use labrys_sort::SharedSort as _;
 
 use super::pattern::{Pattern, find_word};
 use super::{CLIENTS, StepKind, Story, StoryStep};
 use crate::Inputs;
 use crate::facts::Facts;
-use crate::faults::{Family, Fault, unquoted};
+use crate::faults::{Family, Fault, cuts_power};
 use crate::proof::{Proof, Shown, leading_check};
 
 /// Quotas of lines in a brief story, which must fit a screen. In order: steps that contain the
@@ -145,7 +145,7 @@ impl<'a> Subject<'a> {
         self.facts.faults.iter().rfind(|fault| {
             fault.family == Family::Message
                 && fault.took_effect == Some(true)
-                && fault.apply_ns <= self.proof.at_ns
+                && fault.began_ns <= self.proof.at_ns
         })
     }
 
@@ -158,7 +158,7 @@ impl<'a> Subject<'a> {
             .map(|moment_ns| *moment_ns.end())
             .fold(self.proof.at_ns, u64::max);
         let from_ns = self.proof.from_ns.saturating_sub(LOOKBACK_NS);
-        self.last_message_fault().map_or(from_ns, |fault| from_ns.min(fault.apply_ns))..=end_ns
+        self.last_message_fault().map_or(from_ns, |fault| from_ns.min(fault.began_ns))..=end_ns
     }
 
     /// Returns the periods whose stalls it needs: those of the operations, or else that of the
@@ -426,7 +426,7 @@ impl Selector<'_> {
             };
             let is_serving = is_serving(step);
             let is_hit =
-                self.subject.facts.faults.iter().any(|fault| period_ns.contains(&fault.apply_ns));
+                self.subject.facts.faults.iter().any(|fault| period_ns.contains(&fault.began_ns));
             let is_overtaken = !self.overtakers(step).is_empty();
             let is_raced = is_hit || self.calls.iter().any(is_concurrent);
             let may_be_the_race = is_overtaken && !is_clear;
@@ -451,7 +451,7 @@ impl Selector<'_> {
         let from_ns = if self.calls.is_empty() && self.subject.patterns.is_empty() {
             0
         } else {
-            active.iter().map(|fault| fault.apply_ns).fold(proof.from_ns, u64::min)
+            active.iter().map(|fault| fault.began_ns).fold(proof.from_ns, u64::min)
         };
         let is_candidate = |step: &StoryStep| {
             if step.kind == StepKind::Disk {
@@ -463,8 +463,12 @@ impl Selector<'_> {
         for step in self.steps.iter().filter(|step| is_candidate(step)) {
             times.entry(shape(step)).or_default().push(step.time_ns);
         }
-        let keys: Vec<String> =
-            self.calls.iter().filter_map(|call| call.operation.key()).map(unquoted).collect();
+        let keys: Vec<String> = self
+            .calls
+            .iter()
+            .filter_map(|call| call.operation.key())
+            .map(Value::unquoted)
+            .collect();
         self.ranked(|step| {
             let is_error = step.kind == StepKind::Error;
             if !is_candidate(step) || (step.time_ns < from_ns && !is_error) {
@@ -527,9 +531,9 @@ impl Selector<'_> {
         around.extend(fired.iter().take(max_faults).filter_map(|at| self.sent_before(*at)));
         told.extend(around.difference(chosen).map(|at| self.explained(&self.steps[*at])));
         let distance_ns = |fault: &Fault| {
-            let period_ns = fault.apply_ns..=fault.end_ns(u64::MAX);
+            let period_ns = fault.began_ns..=fault.end_ns(u64::MAX);
             let distance_ns = |at_ns: &u64| {
-                if period_ns.contains(at_ns) { 0 } else { at_ns.abs_diff(fault.apply_ns) }
+                if period_ns.contains(at_ns) { 0 } else { at_ns.abs_diff(fault.began_ns) }
             };
             carried.iter().chain([&proof.from_ns, &proof.at_ns]).map(distance_ns).min()
         };
@@ -539,7 +543,7 @@ impl Selector<'_> {
                 kind: StepKind::Fault(fault.nodes.clone()),
                 ..event(time_ns, "", format!("{verb}: {}", fault.what))
             };
-            told.push(step(fault.apply_ns, "begins"));
+            told.push(step(fault.began_ns, "begins"));
             told.extend(
                 fault
                     .undo_ns
@@ -549,9 +553,9 @@ impl Selector<'_> {
         }
         if let Some((cut, losses)) = facts.last_discarded(proof, nodes) {
             // A cut at an I/O point comes some time after the fault was applied.
-            let is_at_point = cut.family != Family::PowerCut;
+            let is_at_point = !cuts_power(cut);
             let at_ns =
-                cut.undo_ns.filter(|_| is_at_point).unwrap_or(cut.apply_ns).min(proof.at_ns);
+                cut.undo_ns.filter(|_| is_at_point).unwrap_or(cut.began_ns).min(proof.at_ns);
             told.extend(losses.into_iter().take(max_faults).map(|(node, sentence)| StoryStep {
                 kind: StepKind::Error,
                 ..event(at_ns, node, format!("power cut: {sentence}"))
@@ -597,12 +601,10 @@ impl Selector<'_> {
         let (StepKind::Disk, Some(file)) = (&step.kind, &step.file) else { return false };
         let later = self.subject.facts.faults_during(step.time_ns, self.subject.proof.at_ns);
         let is_cut = |fault: &&Fault| {
-            fault.family == Family::PowerCut
-                && fault.nodes.contains(&step.node)
-                && fault.apply_ns >= step.time_ns
+            cuts_power(fault) && fault.nodes.contains(&step.node) && fault.began_ns >= step.time_ns
         };
         let Some(cut) = later.into_iter().find(is_cut) else { return false };
-        let period_ns = step.time_ns..=cut.applied_ns.unwrap_or(cut.apply_ns);
+        let period_ns = step.time_ns..=cut.applied_ns;
         let is_sync = |other: &StoryStep| {
             other.kind == StepKind::Sync
                 && other.file == step.file

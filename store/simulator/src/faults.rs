@@ -177,7 +177,7 @@ impl World {
                 evidence: fault.evidence.clone(),
                 failures: Vec::new(),
             };
-            describe(id, action, &fault.resolved, Some(&report))
+            describe(id, action, &fault.resolved, Some(&report)).value()
         });
         self.record_nemesis(op, value.unwrap_or(Value::Nil))
     }

@@ -196,7 +196,7 @@ fn check_request(program: &Program, history: &History) -> String {
     if program.hello.include.contains(&Include::Faults) {
         let faults = applied_faults(history).into_iter().map(|fault| {
             json!({
-                "kind": fault.kind,
+                "kind": fault.kind(),
                 "nodes": fault.nodes,
                 "start_ns": fault.began_ns,
                 "end_ns": fault.undone_ns,

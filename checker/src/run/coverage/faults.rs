@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use labrys_history::faults::RecordedFault;
 use rustc_hash::FxHashMap;
 
 use super::run::{Run, count};
 use crate::support::spans::{merged, overlaps, span};
 use crate::types::account::{FaultCoverage, Gap, Missed};
-use crate::types::observer::{AppliedFault, Observation, RequestedFaults};
+use crate::types::observer::{Observation, RequestedFaults};
 
 pub(super) fn tallies(run: &Run<'_>) -> BTreeMap<String, FaultCoverage> {
     let mut families: BTreeMap<String, FaultCoverage> = BTreeMap::new();
@@ -16,19 +17,19 @@ pub(super) fn tallies(run: &Run<'_>) -> BTreeMap<String, FaultCoverage> {
             families.entry(kind.clone()).or_default().skipped += 1;
         }
     }
-    let mut active: BTreeMap<&String, Vec<(u64, u64)>> = BTreeMap::new();
+    let mut active: BTreeMap<&str, Vec<(u64, u64)>> = BTreeMap::new();
     for fault in &run.faults {
-        let family = families.entry(fault.kind.clone()).or_default();
+        let family = families.entry(fault.kind().to_owned()).or_default();
         family.applied += 1;
         if took_effect(fault) {
             family.took_effect += 1;
             family.nodes.extend(fault.nodes.iter().cloned());
         }
-        active.entry(&fault.kind).or_default().push((fault.applied_ns, run.end_ns(fault)));
+        active.entry(fault.kind()).or_default().push((fault.applied_ns, run.end_ns(fault)));
     }
     for (name, active) in active {
         let active = merged(active);
-        let family = families.entry(name.clone()).or_default();
+        let family = families.entry(name.to_owned()).or_default();
         for operation in
             run.operations.iter().filter(|operation| overlaps(span(operation), &active))
         {
@@ -39,7 +40,7 @@ pub(super) fn tallies(run: &Run<'_>) -> BTreeMap<String, FaultCoverage> {
 }
 
 pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
-    let applied: FxHashMap<u64, &AppliedFault> =
+    let applied: FxHashMap<u64, &RecordedFault> =
         run.faults.iter().filter_map(|fault| Some((fault.id?, fault))).collect();
     let gap = |requested: &RequestedFaults| {
         let why = missed(run, requested, &applied)?;
@@ -48,7 +49,7 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
     run.planned.faults.iter().filter_map(gap).chain(none_during_operations(run)).collect()
 }
 
-fn took_effect(fault: &AppliedFault) -> bool {
+fn took_effect(fault: &RecordedFault) -> bool {
     fault.took_effect == Some(true)
 }
 
@@ -56,9 +57,9 @@ fn took_effect(fault: &AppliedFault) -> bool {
 fn missed(
     run: &Run<'_>,
     requested: &RequestedFaults,
-    applied: &FxHashMap<u64, &AppliedFault>,
+    applied: &FxHashMap<u64, &RecordedFault>,
 ) -> Option<Missed> {
-    let applied: Vec<&AppliedFault> =
+    let applied: Vec<&RecordedFault> =
         requested.ids.iter().filter_map(|id| applied.get(id).copied()).collect();
     if applied.iter().any(|fault| took_effect(fault)) {
         return None;
@@ -88,9 +89,9 @@ fn missed(
 fn none_during_operations(run: &Run<'_>) -> Option<Gap> {
     let in_flight =
         merged(run.operations.iter().map(span).chain(run.commands_ns.iter().copied()).collect());
-    let effective: Vec<&AppliedFault> =
+    let effective: Vec<&RecordedFault> =
         run.faults.iter().filter(|fault| took_effect(fault)).collect();
-    let counts = |fault: &&AppliedFault| {
+    let counts = |fault: &&RecordedFault| {
         in_flight.is_empty()
             || overlaps((fault.began_ns, fault.undo_ns.unwrap_or(u64::MAX)), &in_flight)
     };

@@ -1,10 +1,11 @@
 //! [`Run`]: a history, divided into the phases of the run that recorded it.
 
+use labrys_history::faults::RecordedFault;
 use labrys_history::{History, Operation, Value, operation_kind};
 
 use crate::support::spans::merged;
 use crate::types::account::{Attempts, Tally};
-use crate::types::observer::{AppliedFault, Observation, Planned, applied_faults, observations};
+use crate::types::observer::{Observation, Planned, applied_faults, observations};
 
 /// The end of a successful wait for recovery, with which the final phase begins.
 #[derive(Clone, Copy)]
@@ -21,7 +22,7 @@ pub(super) struct Run<'h> {
     pub operations: Vec<Operation<'h>>,
     /// When the commands of the workload ran, if it consists of commands.
     pub commands_ns: Vec<(u64, u64)>,
-    pub faults: Vec<AppliedFault>,
+    pub faults: Vec<RecordedFault>,
     pub recovery: Option<Recovery>,
     /// Index of the event that precedes the final reads.
     pub final_reads: Option<u64>,
@@ -71,7 +72,7 @@ impl<'h> Run<'h> {
     }
 
     /// Returns the time at which a fault was gone.
-    pub fn end_ns(&self, fault: &AppliedFault) -> u64 {
+    pub fn end_ns(&self, fault: &RecordedFault) -> u64 {
         fault.undone_ns.or(self.recovery.map(|recovery| recovery.time_ns)).unwrap_or(u64::MAX)
     }
 

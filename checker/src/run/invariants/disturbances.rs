@@ -1,9 +1,10 @@
 //! [`Disturbances`]: the periods in which faults excuse a lease or a lock from keeping time.
 
-use labrys_history::{History, Process, Value};
+use labrys_history::History;
+use labrys_history::faults::{self, Family, Phase};
 use labrys_sort::SharedSort as _;
 
-use crate::types::observer::{FaultFamily, Observation, applied_faults, observations};
+use crate::types::observer::{Observation, applied_faults, observations};
 
 /// How long a node may take to notice that a fault has ended, such as a change of its clock that it
 /// missed while it was paused.
@@ -27,8 +28,8 @@ impl Disturbances {
     pub fn of(history: &History) -> Disturbances {
         let are_spared =
             observations(history).any(|(_, seen)| seen == Observation::MonotonicClocksSpared);
-        let period = |f: &str, from_ns: u64, to_ns: u64| {
-            let is_clock = !are_spared && FaultFamily::of(f) == FaultFamily::Clock;
+        let period = |family: Family, from_ns: u64, to_ns: u64| {
+            let is_clock = !are_spared && family == Family::Clock;
             Period {
                 from_ns,
                 to_ns: to_ns.saturating_add(AFTERMATH_NS),
@@ -37,18 +38,20 @@ impl Disturbances {
         };
         let applied = applied_faults(history).into_iter();
         let mut periods: Vec<Period> = applied
-            .map(|fault| period(&fault.kind, fault.applied_ns, fault.undone_ns.unwrap_or(u64::MAX)))
+            .map(|fault| {
+                period(fault.family, fault.applied_ns, fault.undone_ns.unwrap_or(u64::MAX))
+            })
             .collect();
         // A fault acts while it is being applied, even if that fails. The nemesis takes one step at
         // a time.
-        let steps: Vec<_> = history.named(Process::NEMESIS).collect();
-        for (position, step) in steps.iter().enumerate() {
-            let to_ns = match step.value.get("phase").and_then(Value::as_text) {
-                Some("invoke") => steps.get(position + 1).map_or(u64::MAX, |next| next.time_ns),
-                None if step.value.get("fault").is_none() => u64::MAX,
-                Some(_) | None => step.time_ns,
+        let steps: Vec<_> = faults::events(history).collect();
+        for (position, (time_ns, step)) in steps.iter().enumerate() {
+            let to_ns = match step.phase {
+                Some(Phase::Invoke) => steps.get(position + 1).map_or(u64::MAX, |next| next.0),
+                None if step.id.is_none() => u64::MAX,
+                Some(Phase::Complete) | None => *time_ns,
             };
-            periods.push(period(&step.f, step.time_ns, to_ns));
+            periods.push(period(step.family, *time_ns, to_ns));
         }
         periods.shared_sort_by_key(|period| period.from_ns);
         periods.dedup_by(|next, last| {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use labrys_history::History;
+use labrys_history::faults::{Family, RecordedFault};
 use labrys_sort::SharedSort as _;
 
 use super::{crash, verdict};
@@ -11,8 +12,7 @@ use crate::support::slug::slug;
 use crate::support::spans::{merged, overlaps};
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::observer::{
-    AT_REST, AppliedFault, FaultFamily, Observation, applied_faults, first_host_lost, groups,
-    observations, well_formed,
+    AT_REST, Observation, applied_faults, first_host_lost, groups, observations, well_formed,
 };
 use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, UnknownKind, Validity};
 
@@ -122,7 +122,7 @@ fn check_agreement(
 
 /// Returns the periods in which a fault can explain an exit: while it acts, and then until the
 /// system should have recovered.
-fn aftermaths_ns(history: &History, counts: fn(&AppliedFault) -> bool) -> Vec<(u64, u64)> {
+fn aftermaths_ns(history: &History, counts: fn(&RecordedFault) -> bool) -> Vec<(u64, u64)> {
     const FAILOVERS: u64 = 5;
     let recovery_ms = observations(history).find_map(|(_, seen)| {
         let Observation::Planned(planned) = seen else { return None };
@@ -148,7 +148,7 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
     // An effect may show only when its fault is undone, and a partition that leaks can still have
     // dropped most packets.
     let doubtful = aftermaths_ns(history, |fault| {
-        fault.undone_ns.is_none() || FaultFamily::of(&fault.kind) == FaultFamily::Partition
+        fault.undone_ns.is_none() || fault.family == Family::Partition
     });
     let [lost_ns, absent_ns] = [true, false].map(|only_final| {
         first_host_lost(history, only_final).map_or(u64::MAX, |(time_ns, _)| time_ns)

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
-use labrys_checker::observer::{AppliedFault, applied_faults};
+use labrys_checker::observer::applied_faults;
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_checker::violation::{Violation, ViolationId};
 use labrys_config::files::write_file;
@@ -636,7 +636,7 @@ fn suspects(id: &ViolationId, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<
         violation.context("the run does not replay: the violation did not reproduce")?;
     let end_ns = history.events().last().map_or(0, |event| event.time_ns);
     let shown_ns = detected_ns(&violation, &history, &verdict).unwrap_or(end_ns);
-    let suspect = |applied: AppliedFault| {
+    let suspect = |applied: labrys_history::faults::RecordedFault| {
         let fault = schedule
             .iter()
             .find(|fault| Some(fault.id) == applied.id && applied.began_ns <= shown_ns)?;

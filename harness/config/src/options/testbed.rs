@@ -66,6 +66,8 @@ impl Capabilities {
             Family::Membership => self.is_local,
             Family::Resource => self.starts_nodes && !self.has_virtual_time,
             Family::Reboot => !self.is_local,
+            // What it does to nodes is a fault of another family.
+            Family::Own => true,
         }
     }
 }

@@ -11,9 +11,10 @@ use anyhow::{Result, anyhow, bail};
 use async_trait::async_trait;
 use labrys_faults::lines::FileError;
 use labrys_faults::types::{
-    Effect, Failure, Family, Fault, FaultReport, InjectedFault, Lost, Nodes, Request, Schedule,
+    Effect, Failure, Family, Fault, FaultReport, InjectedFault, Nodes, Request, Schedule,
     ScheduleWriter, Scheduled,
 };
+use labrys_history::faults::{FaultEvent, Phase};
 use labrys_history::{Clock, Draft, EventKind, Process, Value};
 use labrys_nemesis::{ClientError, Resolver, RunTag, View};
 use labrys_seed::Seed;
@@ -224,7 +225,7 @@ impl FaultDriver {
         };
         let mut state = lock(&self.state);
         let error = outcome.as_ref().err().map(|error| Value::from(error.to_string()));
-        let value = describe(planned.id, action, &resolved, outcome.as_ref().ok());
+        let value = describe(planned.id, action, &resolved, outcome.as_ref().ok()).value();
         match outcome {
             Ok(_) => {}
             // The run gets no verdict if a fault cannot be applied, or if `schedule.jsonl` cannot
@@ -384,7 +385,8 @@ impl FaultDriver {
             for (id, op, resolved) in still_applied.extract_if(.., has_ended) {
                 let end = outcome_of(id, &response);
                 let value =
-                    describe(id, Action::Undo, &resolved, end.as_ref().ok().copied().flatten());
+                    describe(id, Action::Undo, &resolved, end.as_ref().ok().copied().flatten())
+                        .value();
                 let error = end.as_ref().err().map(|error| Value::from(error.clone()));
                 self.record_end(&mut state, id, end)?;
                 history.record(nemesis_event(&op, value, error))?;
@@ -457,49 +459,31 @@ fn nemesis_event(op: &Op, value: Value, error: Option<Value>) -> Draft {
     Draft::new(Process::nemesis(), EventKind::Info, op.f.clone(), value).with_error(error)
 }
 
-/// Returns `[node, text]` for each of the `texts` about what a power cut has discarded.
-fn losses(report: &FaultReport, texts: fn(&Lost) -> &[String]) -> Vec<Value> {
-    let mut pairs = Vec::new();
-    for seen in &report.evidence.details {
-        if let Effect::UnsyncedLost { lost, .. } = &seen.effect {
-            pairs.extend(
-                texts(lost).iter().map(|text| Value::vector([&seen.node, text].map(Value::string))),
-            );
-        }
-    }
-    pairs
-}
-
-/// Returns the history value of a completed step, in the format that checkers and reports read.
+/// Returns the event of a completed step.
 pub fn describe(
     id: u64,
     action: Action,
     resolved: &Fault<Nodes>,
     report: Option<&FaultReport>,
-) -> Value {
-    let nodes = resolved.nodes().into_iter().map(Value::from).collect();
-    let mut fields = vec![
-        ("fault", Value::Int(i64::try_from(id).unwrap_or(i64::MAX))),
-        ("action", Value::from(action.name())),
-        ("phase", Value::from("complete")),
-        ("what", Value::from(resolved.to_string())),
-        ("nodes", Value::Vector(nodes)),
-    ];
+) -> FaultEvent {
+    let mut event = FaultEvent::new(id, action, Phase::Complete, resolved.family());
+    let details = &mut event.details;
+    details.what = resolved.to_string();
+    details.nodes = resolved.nodes().into_iter().map(str::to_owned).collect();
     if let (Fault::Partition(cut), Action::Apply) = (resolved, action) {
-        let links = cut.links.iter().map(|link| [&link.from, &link.to].map(Value::string));
-        fields.push(("cut", Value::Vector(links.map(Value::vector).collect())));
+        details.cut = cut.links.iter().map(|link| (link.from.clone(), link.to.clone())).collect();
     }
-    if let Some(report) = report {
-        fields.push(("took_effect", Value::Bool(report.evidence.took_effect)));
-        fields.push(("evidence", Value::from(report.evidence.to_string())));
-        for (name, lost) in [
-            ("lost_files", losses(report, |lost| &lost.files)),
-            ("discarded", losses(report, |lost| &lost.discarded)),
-        ] {
-            fields.extend((!lost.is_empty()).then(|| (name, Value::vector(lost))));
+    let Some(FaultReport { evidence, .. }) = report else { return event };
+    details.took_effect = Some(evidence.took_effect);
+    details.evidence = evidence.to_string();
+    for seen in &evidence.details {
+        let on_node = |text: &String| (seen.node.clone(), text.clone());
+        if let Effect::UnsyncedLost { lost, .. } = &seen.effect {
+            details.lost_files.extend(lost.files.iter().map(on_node));
+            details.discarded.extend(lost.discarded.iter().map(on_node));
         }
     }
-    Value::fields(fields)
+    event
 }
 
 #[cfg(test)]

@@ -183,7 +183,6 @@ fn plan_config(config: &TestConfig) -> Result<PlanConfig, ConfigError> {
 
 #[cfg(test)]
 mod tests {
-    use labrys_checker::observer::FaultFamily;
     use labrys_config::TestOptions;
     use labrys_faults::types::Family;
     use labrys_seed::Seed;
@@ -193,16 +192,6 @@ mod tests {
     fn config(toml: &str) -> TestConfig {
         let options = TestOptions::parse(toml, std::path::Path::new("test.toml")).expect("options");
         options.resolve(Seed(3)).expect("a configuration")
-    }
-
-    #[test]
-    fn the_checker_recognizes_the_families_by_the_names_that_a_run_records() {
-        let recognized_as = |wanted: FaultFamily| -> Vec<Family> {
-            let all = Family::ALL.into_iter();
-            all.filter(|family| FaultFamily::of(family.name()) == wanted).collect()
-        };
-        assert_eq!(recognized_as(FaultFamily::Partition), [Family::Partition]);
-        assert_eq!(recognized_as(FaultFamily::Clock), [Family::Clock]);
     }
 
     #[test]

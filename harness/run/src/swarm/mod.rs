@@ -607,7 +607,8 @@ impl<'a> Swarm<'a> {
             | Family::Membership
             | Family::Resource
             | Family::Restart
-            | Family::Reboot => true,
+            | Family::Reboot
+            | Family::Own => true,
         };
         let is_tolerated = tables::UNIVERSAL_FAMILIES.contains(&family)
             || self.description.faults.contains(&family);

@@ -31,6 +31,7 @@ pub(super) fn kinds_of(family: Family) -> &'static [KindSpec] {
         Family::Resource => RESOURCE,
         Family::Restart => RESTART,
         Family::Reboot => REBOOT,
+        Family::Own => &[],
     }
 }
 

@@ -1,4 +1,4 @@
-//! [`Fault`], and the families of faults.
+//! [`Fault`], and what faults of each family change.
 //!
 //! A *family* is a type of fault, such as partitions or clock faults. To add one, add a variant to
 //! [`Fault`] and to [`Family`]. The compiler then points out everything else that must be updated,
@@ -7,6 +7,7 @@
 use std::fmt;
 use std::hash::Hash;
 
+use labrys_history::faults::Family;
 use labrys_host::NodeCommandName;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -104,28 +105,6 @@ pub enum Fault<On: Stage = Target> {
     Restart { target: On, data: RestartData },
 }
 
-/// A family of faults. Faults at the I/O points of files belong to `disk`.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(rename_all = "kebab-case")]
-#[allow(missing_docs, reason = "documented at `Fault`")]
-pub enum Family {
-    Partition,
-    Pause,
-    Kill,
-    PowerCut,
-    Network,
-    Clock,
-    Disk,
-    Message,
-    Application,
-    Membership,
-    Resource,
-    Restart,
-    Reboot,
-}
-
 /// What a fault changes. Faults of different lanes do not depend on each other, so they can be
 /// applied and undone at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,49 +120,10 @@ pub enum Lane {
 impl Lane {
     /// The number of lanes.
     pub const COUNT: usize = 3;
-}
-
-impl Family {
-    /// All families.
-    pub const ALL: [Family; 13] = [
-        Family::Partition,
-        Family::Pause,
-        Family::Kill,
-        Family::PowerCut,
-        Family::Network,
-        Family::Clock,
-        Family::Disk,
-        Family::Message,
-        Family::Application,
-        Family::Membership,
-        Family::Resource,
-        Family::Restart,
-        Family::Reboot,
-    ];
-
-    /// Returns the family's name. The names of its kinds begin with it, except for the `upgrade`
-    /// kinds of restarts.
-    pub fn name(self) -> &'static str {
-        match self {
-            Family::Partition => "partition",
-            Family::Pause => "pause",
-            Family::Kill => "kill",
-            Family::PowerCut => "power-cut",
-            Family::Network => "network",
-            Family::Clock => "clock",
-            Family::Disk => "disk",
-            Family::Message => "message",
-            Family::Application => "application",
-            Family::Membership => "membership",
-            Family::Resource => "resource",
-            Family::Restart => "restart",
-            Family::Reboot => "reboot",
-        }
-    }
 
     /// Returns what the family's faults change.
-    pub fn lane(self) -> Lane {
-        match self {
+    pub fn of(family: Family) -> Lane {
+        match family {
             Family::Partition | Family::Network => Lane::Links,
             Family::Clock => Lane::Clocks,
             Family::Pause
@@ -195,14 +135,9 @@ impl Family {
             | Family::Membership
             | Family::Resource
             | Family::Reboot
-            | Family::Restart => Lane::Processes,
+            | Family::Restart
+            | Family::Own => Lane::Processes,
         }
-    }
-}
-
-impl fmt::Display for Family {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.name())
     }
 }
 

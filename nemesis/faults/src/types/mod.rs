@@ -24,8 +24,9 @@ pub use disk::{DiskFault, DiskKind, Lost, PointAction, PowerLoss};
 pub use evidence::{
     Effect, Evidence, InjectionPhase, Limit, LimitMechanism, NodeFailure, Observation,
 };
-pub use fault::{Family, Fault, Lane, Nodes};
+pub use fault::{Fault, Lane, Nodes};
 pub use group::{Group, largest_minority, sequence_groups};
+pub use labrys_history::faults::Family;
 pub use membership::MembershipChange;
 pub use message::{MessageAction, MessagePoint, SweepAction, SweepPoint};
 pub use network::LinkFault;

@@ -73,7 +73,7 @@ impl Engine {
         if self.run.only.as_deref().is_some_and(is_elsewhere) {
             return Scope::Nothing;
         }
-        let lane = fault.family().lane();
+        let lane = Lane::of(fault.family());
         // Unless it is the machine's, a clock belongs to the node's process.
         let is_of_process = lane == Lane::Clocks && self.run.programs.clock.is_empty();
         Scope::Lane { fault_id, lane: if is_of_process { Lane::Processes } else { lane } }

@@ -5,10 +5,12 @@ mod durations;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 
-use labrys_checker::observer::{IDLE_MS, Observation};
+use labrys_checker::observer::Observation;
 use labrys_faults::types::{
     Condition, Fault, PointAction, Schedule, Scheduled, Trigger, TriggerEvent,
 };
+pub use labrys_history::faults::{Action, step_of};
+use labrys_history::faults::{FaultEvent, Phase};
 use labrys_history::{Event, EventKind, Process, Text, Value};
 use labrys_sort::{InsertAll as _, SharedSort as _};
 use labrys_testbed::process::lock;
@@ -18,26 +20,6 @@ use labrys_workloads::{Op, UNSUPPORTED_OPERATION};
 use super::budget::OutageBudget;
 use super::due::DueTimes;
 use crate::under_test::ClusterSignals;
-
-/// The effect of a nemesis operation on its fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Action {
-    /// Undo the fault. Sorts before `Apply`, so that at equal times one fault ends before the next
-    /// begins.
-    Undo,
-    /// Apply the fault.
-    Apply,
-}
-
-impl Action {
-    /// Returns the name used in the history.
-    pub fn name(self) -> &'static str {
-        match self {
-            Action::Apply => "apply",
-            Action::Undo => "undo",
-        }
-    }
-}
 
 /// Returns the cluster state that triggers depend on.
 pub type Signals = Arc<dyn Fn() -> ClusterSignals + Send + Sync>;
@@ -319,9 +301,9 @@ impl PlannedFaults {
             idle_ns
         };
         let (from_ns, until_ns) = idle_ns?;
-        let idle_ms = [from_ns, until_ns]
-            .map(|at_ns| Value::Int((at_ns / NANOSECONDS_PER_MILLISECOND).cast_signed()));
-        let undo = operation_with(Action::Undo, fault, Some((IDLE_MS, Value::vector(idle_ms))));
+        let idle_ms =
+            (from_ns / NANOSECONDS_PER_MILLISECOND, until_ns / NANOSECONDS_PER_MILLISECOND);
+        let undo = operation_with(Action::Undo, fault, Some(idle_ms));
         let rest_ns = if is_idle { ARMED_POLL_INTERVAL_NS } else { duration_ns(fault) / 3 };
         if is_idle && now_ns < last_ns {
             self.armed.insert(id, idle_ns);
@@ -551,23 +533,10 @@ pub fn operation(action: Action, fault: &Scheduled) -> Op {
     operation_with(action, fault, None)
 }
 
-fn operation_with(action: Action, fault: &Scheduled, field: Option<(&'static str, Value)>) -> Op {
-    let fields = [
-        ("fault", Value::Int(i64::try_from(fault.id).unwrap_or(i64::MAX))),
-        ("action", Value::from(action.name())),
-        ("phase", Value::from("invoke")),
-    ];
-    Op::new(fault.fault.family().to_string(), Value::fields(fields.into_iter().chain(field)))
-}
-
-/// Parses the fault ID and the action from the value of a nemesis operation.
-pub fn step_of(value: &Value) -> Option<(u64, Action)> {
-    let id = u64::try_from(value.get("fault")?.as_int()?).ok()?;
-    let word = value.get("action")?.as_text()?;
-    [Action::Undo, Action::Apply]
-        .into_iter()
-        .find(|action| action.name() == word)
-        .map(|action| (id, action))
+fn operation_with(action: Action, fault: &Scheduled, idle_ms: Option<(u64, u64)>) -> Op {
+    let mut event = FaultEvent::new(fault.id, action, Phase::Invoke, fault.fault.family());
+    event.details.idle_ms = idle_ms;
+    Op::new(event.family.name(), event.value())
 }
 
 impl Generator for PlannedFaults {

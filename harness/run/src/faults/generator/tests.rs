@@ -392,7 +392,7 @@ fn steps_of(
                 step_of(&value)
                     .map(|(id, action)| (now_ns / NANOSECONDS_PER_MILLISECOND, action, id)),
             );
-            values.extend(value.get(IDLE_MS).cloned());
+            values.extend(value.get("idle_ms").cloned());
         }
         now_ns = at_ns;
         on_time(now_ns / NANOSECONDS_PER_MILLISECOND);

@@ -1,0 +1,66 @@
+use super::*;
+use crate::{Event, EventKind, Value};
+
+fn history(events: &[FaultEvent]) -> History {
+    let recorded = (0..).zip(events).map(|(index, event)| event.draft().at(index, 10 * index));
+    History::from_validated(recorded.collect())
+}
+
+#[test]
+fn an_event_of_any_family_is_read_as_it_was_written() {
+    let pairs = |text: &str| vec![("n1".to_owned(), text.to_owned())];
+    let details = FaultDetails {
+        // A user's fault may be called like one of ours.
+        name: Some("bump".to_owned()),
+        within: Some(2),
+        what: "what".to_owned(),
+        nodes: vec!["n1".to_owned()],
+        cut: pairs("n2"),
+        took_effect: Some(false),
+        evidence: "evidence".to_owned(),
+        output: pairs("output"),
+        lost_files: pairs("log"),
+        discarded: pairs("3 bytes"),
+        idle_ms: Some((4, 5)),
+    };
+    for family in Family::ALL.into_iter().chain([Family::Own]) {
+        let bare = FaultEvent::new(3, Action::Apply, Phase::Invoke, family);
+        let full = FaultEvent {
+            details: details.clone(),
+            error: Some("why".to_owned()),
+            ..FaultEvent::new(3, Action::Undo, Phase::Complete, family)
+        };
+        let written = [bare, full];
+        let read: Vec<_> = events(&history(&written)).map(|(_, event)| event).collect();
+        assert_eq!(read, written);
+    }
+}
+
+#[test]
+fn a_fault_lasts_until_an_undo_succeeds() {
+    let step = |action, phase| FaultEvent::new(4, action, phase, Family::Partition);
+    let mut steps: Vec<_> = [Action::Apply, Action::Undo, Action::Undo]
+        .into_iter()
+        .flat_map(|action| [step(action, Phase::Invoke), step(action, Phase::Complete)])
+        .collect();
+    steps[1].details.took_effect = Some(true);
+    steps[3].error = Some("busy".to_owned());
+    steps[5].details.took_effect = Some(false);
+    let ends = [1, 2, 3, 4, 5, 6].map(|count| faults(&history(&steps[..count]))[0].end_ns(99));
+    assert_eq!(ends, [99, 99, 20, 99, 40, 50]);
+    let [fault] = &faults(&history(&steps))[..] else { panic!("one fault") };
+    assert_eq!((fault.began_ns, fault.applied_ns, fault.took_effect), (0, 10, Some(true)));
+    assert_eq!(fault.errors, ["busy"]);
+}
+
+#[test]
+fn jepsen_start_and_stop_delimit_a_fault() {
+    let names = ["start-partition", "start-partition", "stop-partition", "stop-partition", "bump"];
+    let events = names.iter().zip(1..).map(|(f, time)| {
+        Event::new(time, time, Process::nemesis(), EventKind::Info, *f, Value::Nil)
+    });
+    let found = faults(&History::from_validated(events.collect()));
+    let intervals: Vec<_> =
+        found.iter().map(|fault| (fault.family, fault.began_ns, fault.end_ns(9))).collect();
+    assert_eq!(intervals, [(Family::Partition, 1, 4), (Family::Clock, 5, 5)]);
+}
