@@ -424,3 +424,23 @@ fn a_checker_gets_the_faults_and_observations_that_it_asks_for() {
         .expect_words(&["kill ['n2'] True 2 s, term True"]);
     run("check labrys-runs/latest --model silent.py").expect_words(&["include = [\"faults\"]"]);
 }
+
+#[requires("python3")]
+#[test]
+fn a_checker_sees_the_name_the_sides_and_the_result_of_a_fault() {
+    let checker = "include = ['faults']
+def check(history):
+    cut, command = history.faults
+    yield f'{cut.name} {cut.sides} {cut.took_effect}, {command.name} {command.output}', history[0]";
+    let campaign = "commands.greet = ['echo', 'hello']
+faults = [
+  { at-ms = 100, duration-ms = 300, kind = 'partition', shape = { apart = 'n2' } },
+  { at-ms = 500, duration-ms = 100, kind = 'application', target = 'n3', command = 'any-command' },
+]";
+    let directory = crate::services::project(&[("seeing.py", checker), ("test.toml", campaign)]);
+    let run = |arguments| crate::common::run(directory.path(), arguments);
+    run("sim test.toml --swarm false --nodes 3 --rate 30 --time-limit 2s --seed 1").expect_code(0);
+    run("check labrys-runs/latest --model seeing.py")
+        .expect_code(1)
+        .expect_words(&["partition [['n1', 'n3'], ['n2']] True, greet {'n3': 'hello'}"]);
+}

@@ -102,6 +102,26 @@ impl RecordedFault {
         self.cut.contains(&(from.to_owned(), to.to_owned()))
     }
 
+    /// Returns the sides of a partition: the groups of endpoints that have lost the same links.
+    /// One that has lost none, such as a bridge, is on no side.
+    #[must_use]
+    pub fn sides(&self) -> Vec<Vec<&str>> {
+        // For each endpoint, to whom it cannot send, and from whom it cannot receive.
+        let mut lost: BTreeMap<&str, (Vec<&str>, Vec<&str>)> = BTreeMap::new();
+        for (from, to) in &self.cut {
+            lost.entry(from).or_default().0.push(to);
+            lost.entry(to).or_default().1.push(from);
+        }
+        let mut sides: Vec<Vec<&str>> = Vec::new();
+        for (endpoint, links) in &lost {
+            match sides.iter_mut().find(|side| lost[side[0]] == *links) {
+                Some(side) => side.push(endpoint),
+                None => sides.push(vec![endpoint]),
+            }
+        }
+        sides
+    }
+
     fn add(&mut self, details: FaultDetails, time_ns: u64) {
         fn update<T: Default + PartialEq>(known: &mut T, newer: T) {
             if newer != T::default() {

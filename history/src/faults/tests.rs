@@ -64,3 +64,19 @@ fn jepsen_start_and_stop_delimit_a_fault() {
         found.iter().map(|fault| (fault.family, fault.began_ns, fault.end_ns(9))).collect();
     assert_eq!(intervals, [(Family::Partition, 1, 4), (Family::Clock, 5, 5)]);
 }
+
+#[test]
+fn the_sides_of_a_partition_follow_from_its_links() {
+    let sides = |links: &str| {
+        let mut event = FaultEvent::new(0, Action::Apply, Phase::Complete, Family::Partition);
+        let link = |link: &str| (link[..1].to_owned(), link[1..].to_owned());
+        event.details.cut = links.split_whitespace().map(link).collect();
+        let sides: Vec<_> =
+            faults(&history(&[event]))[0].sides().iter().map(|side| side.concat()).collect();
+        sides.join("|")
+    };
+    assert_eq!(sides("ab ba cb bc"), "ac|b");
+    assert_eq!(sides("ac ad bc bd"), "ab|cd", "one way");
+    assert_eq!(sides("ab ba ac ca bc cb"), "a|b|c");
+    assert_eq!(sides(""), "");
+}

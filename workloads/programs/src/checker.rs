@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use labrys_checker::coverage::lacks_final_reads;
 use labrys_checker::model_names;
-use labrys_checker::observer::{applied_faults, observations};
+use labrys_checker::observer::observations;
 use labrys_checker::verdict::{Anomaly, Broken, CheckVerdict, Evidence, UnknownKind, Validity};
 use labrys_checker::{Budget, CheckError, Checker, Context, Linearizable};
+use labrys_history::faults::{RecordedFault, faults};
 use labrys_history::{EventKind, History, Operation};
 use serde::Deserialize;
 use serde_json::json;
@@ -190,20 +191,32 @@ fn evidence(mut violations: Vec<Violation>) -> Vec<Evidence> {
     violations.into_iter().map(broken).map(Evidence::Broken).collect()
 }
 
+/// Returns a fault as the protocol has it.
+fn fault_members(fault: &RecordedFault) -> serde_json::Value {
+    let output: BTreeMap<_, _> = fault.output.iter().map(|(node, text)| (node, text)).collect();
+    json!({
+        "id": fault.id,
+        "kind": fault.kind(),
+        "name": fault.name,
+        "within": fault.within,
+        "what": fault.what,
+        "nodes": fault.nodes,
+        "sides": fault.sides(),
+        "cut": fault.cut,
+        "start_ns": fault.began_ns,
+        "end_ns": fault.undone_ns,
+        "took_effect": fault.took_effect,
+        "evidence": fault.evidence,
+        "output": output,
+        "errors": fault.errors,
+    })
+}
+
 /// Returns the request `check`, with the parts of `history` that the program has asked for.
 fn check_request(program: &Program, history: &History) -> String {
     let mut request = json!({ "request": "check" });
     if program.hello.include.contains(&Include::Faults) {
-        let faults = applied_faults(history).into_iter().map(|fault| {
-            json!({
-                "kind": fault.kind(),
-                "nodes": fault.nodes,
-                "start_ns": fault.began_ns,
-                "end_ns": fault.undone_ns,
-                "took_effect": fault.took_effect,
-            })
-        });
-        request["faults"] = faults.collect();
+        request["faults"] = faults(history).iter().map(fault_members).collect();
     }
     if program.hello.include.contains(&Include::Observations) {
         let observations = observations(history).map(|(event, _)| {

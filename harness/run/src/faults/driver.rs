@@ -468,6 +468,9 @@ pub fn describe(
 ) -> FaultEvent {
     let mut event = FaultEvent::new(id, action, Phase::Complete, resolved.family());
     let details = &mut event.details;
+    if resolved.name() != resolved.family().name() {
+        details.name = Some(resolved.name().to_owned());
+    }
     details.what = resolved.to_string();
     details.nodes = resolved.nodes().into_iter().map(str::to_owned).collect();
     if let (Fault::Partition(cut), Action::Apply) = (resolved, action) {
@@ -481,6 +484,10 @@ pub fn describe(
         if let Effect::UnsyncedLost { lost, .. } = &seen.effect {
             details.lost_files.extend(lost.files.iter().map(on_node));
             details.discarded.extend(lost.discarded.iter().map(on_node));
+        } else if let Effect::CommandAccepted { output, .. } = &seen.effect
+            && !output.is_empty()
+        {
+            details.output.push(on_node(output));
         }
     }
     event

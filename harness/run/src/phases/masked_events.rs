@@ -9,7 +9,8 @@ use labrys_history::{Details, Event, Text, Value};
 use labrys_sanitize::secrets;
 
 /// The fields in which the observer and the nemesis quote other programs.
-const QUOTATIONS: [&str; 7] = ["digest", "error", "log", "message", "reason", "version", "what"];
+const QUOTATIONS: [&str; 8] =
+    ["digest", "error", "log", "message", "output", "reason", "version", "what"];
 
 /// Where a value of an event comes from.
 #[derive(Clone, Copy)]

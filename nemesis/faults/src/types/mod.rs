@@ -8,6 +8,7 @@ mod fault;
 mod group;
 mod membership;
 mod message;
+mod name;
 mod network;
 mod partition;
 mod protocol;
