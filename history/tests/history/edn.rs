@@ -117,7 +117,7 @@ fn a_value_that_was_not_printed_whole_is_refused_where_a_model_would_compare_it(
              {{:process 0 :value RESULT :f :read :type :ok :debug {value}}}"
         );
         let log = format!(
-            ":nemesis\t:info\t[:a :kill]\t{value}\n0\t:invoke\t:read\tnil\n0\t:ok\t:read\tRESULT"
+            ":nemesis\t:info\t[:a :kill]\t{value}\n0\t:invoke\t:read\tnil\n0\t:ok\t:read\tRESULT\n"
         );
         for text in [edn, log] {
             let history = read(&text.replace("RESULT", "1")).history;
