@@ -87,7 +87,8 @@ fn a_gate_replaces_runs_whose_faults_missed_and_all_outputs_count_alike() {
     replaced.expect_words(&["does not count", "20 valid, ", " not counted"]);
 
     // Nodes that send nothing never notice a partition.
-    fs::write(directory.join("gate.toml"), gate.replace("'pause'", "'partition'")).unwrap();
+    let silent = gate.replace("'kill', 'pause']", "'kill=1s', 'partition=1s']\ntime-limit = '5s'");
+    fs::write(directory.join("gate.toml"), silent).unwrap();
     let arguments = "gate gate.toml --seed 1 --junit j.xml --out missed";
     run(directory, arguments).expect_code(UNKNOWN).expect_words(&["half of the runs or more"]);
     let junit = fs::read_to_string(directory.join("j.xml")).unwrap();

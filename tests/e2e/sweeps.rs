@@ -150,10 +150,10 @@ fn a_checking_command_must_see_what_the_tests_do() {
         ("bash check.sh; ! yes LOST | grep -q LOST", INVALID, "exited with code 1"),
     ];
     let service = service(ONCE);
+    // A check that fails is retried until this timeout, and then again on real nodes.
+    let line = "sim --nemesis none --time-limit 1ms --recovery-timeout 2s";
     for (check, code, words) in table {
-        checked_by(check, service.path(), "sim --nemesis none --time-limit 1ms")
-            .expect_code(code)
-            .expect_words(&[words]);
+        checked_by(check, service.path(), line).expect_code(code).expect_words(&[words]);
     }
 }
 
