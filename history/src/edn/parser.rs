@@ -351,7 +351,7 @@ impl<'a> Parser<'a> {
             }
             Some(b'<') => self.unreadable_object(),
             // Clojure prints a lone `#` for a collection below `*print-level*`.
-            Some(&next) if atom::is_blank(next) || b")]}".contains(&next) => {
+            next if next.is_none_or(|next| atom::is_blank(*next) || b")]}".contains(next)) => {
                 self.omission = Some(self.offset);
                 self.take();
                 Ok(Value::Symbol("#".into()))

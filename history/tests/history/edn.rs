@@ -156,7 +156,7 @@ fn invalid_edn_is_refused_with_what_was_expected() {
         ("0x-1", "expected a number"),
         ("#\"regex\\", "expected the pattern that begins here to end with `\"`"),
         ("#<Object\n>", "expected the object that begins here to end with `>`"),
-        ("#", "expected a tag, a set, a discard or a symbolic number after `#`"),
+        ("#1", "expected a tag, a set, a discard or a symbolic number after `#`"),
         ("#a", "found the end of the file"),
         ("#:n [1]", "expected a map, found `[`"),
         ("'a", "expected a value, found `'a`"),

@@ -404,8 +404,8 @@ impl<'h> Ignored<'h> {
         let is_boolean_word = |text: &str| labrys_history::BOOLEAN_WORDS.contains(&text);
         let other = match self {
             Ignored::Result(value) if value.as_text().is_some_and(is_boolean_word) => format!(
-                " It is a text: spreadsheets and Python write a boolean so. Write true and false in \
-                 lower case.{other}"
+                " It is a text: spreadsheets and Python write a boolean so. Write true and false \
+                 in lower case.{other}"
             ),
             Ignored::Result(_) | Ignored::Argument(_) => other,
         };
