@@ -13,6 +13,7 @@ mod kept;
 mod link;
 mod planned;
 mod start;
+mod triggers;
 
 pub(crate) use budget::OutageBudget;
 pub use driver::{FaultDriver, NemesisSetup, describe};

@@ -2,10 +2,13 @@
 
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Mutex;
 
 use labrys_config::TestOptions;
-use labrys_faults::types::{Fault, Target};
+use labrys_faults::types::{Condition, Fault, PointAction, Target, Trigger, TriggerEvent};
+use labrys_history::Value;
 use labrys_seed::Seed;
+use labrys_testbed::process::lock;
 use labrys_workloads::generator::{BoxGenerator, GeneratorExt, Threads};
 
 use super::*;
