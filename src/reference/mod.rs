@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use labrys_campaign::gate::RawGateFile;
+use labrys_campaign::own_test::{TestOutcome, TestRequest};
 use labrys_catalog::clients::etcd::Etcd;
 use labrys_catalog::clients::{Http, Redis};
 use labrys_catalog::description::Description;
@@ -17,6 +18,7 @@ use labrys_checker::transactions::{Order, Phenomenon, Shape};
 use labrys_checker::verdict::{Anomaly, UnknownKind, Verdict};
 use labrys_config::inventory::Inventory;
 use labrys_config::{TestConfig, TestOptions};
+use labrys_run::control::protocol::ControlMessage;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
@@ -37,6 +39,13 @@ fn verdict_schema() -> String {
     let mut schema = generator.into_root_schema_for::<Verdict>();
     schema.insert("description".to_owned(), VERDICT.into());
     format!("{:#}\n", schema.to_value())
+}
+
+fn control_schema() -> String {
+    let mut generator = SchemaSettings::draft2020_12().into_generator();
+    generator.subschema_for::<TestRequest>();
+    generator.subschema_for::<TestOutcome>();
+    format!("{:#}\n", generator.into_root_schema_for::<ControlMessage>().to_value())
 }
 
 /// Returns the schema of a TOML file, in the draft that editors support best.
@@ -239,6 +248,7 @@ fn unknown_kinds() -> String {
 fn the_committed_references_are_current() {
     let mut generated = vec![
         ("verdict.schema.json".to_owned(), verdict_schema()),
+        ("schemas/control.schema.json".to_owned(), control_schema()),
         ("reference/commands.md".to_owned(), commands()),
         ("reference/levels.md".to_owned(), levels()),
         ("reference/anomalies.md".to_owned(), anomalies()),

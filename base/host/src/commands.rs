@@ -230,13 +230,13 @@ impl CommandLine {
 }
 
 impl NodeCommand {
-    /// Returns the command with each `{name}` replaced by its value in all its command lines.
-    pub fn filled(&self, values: &[(&str, &str)]) -> NodeCommand {
-        let verify =
-            |verify: &Verify| Verify { command: verify.command.filled(values), ..verify.clone() };
+    /// Returns the command with `expand` applied to each of its command lines.
+    pub fn expanded(&self, expand: impl Fn(&[String]) -> Vec<String>) -> NodeCommand {
+        let line = |line: &CommandLine| CommandLine(expand(&line.0));
+        let verify = |verify: &Verify| Verify { command: line(&verify.command), ..verify.clone() };
         NodeCommand {
-            run: self.run.filled(values),
-            undo: self.undo.as_ref().map(|undo| undo.filled(values)),
+            run: line(&self.run),
+            undo: self.undo.as_ref().map(line),
             verify: self.verify.as_ref().map(verify),
         }
     }

@@ -44,6 +44,9 @@ pub struct DaemonSpec {
     /// working.
     #[serde(default)]
     pub may_exit: bool,
+    /// Whether the node is a spare or has been removed, so that nothing starts it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_absent: bool,
     /// How its clock is controlled. Required for clock faults.
     pub clock: Option<ClockMechanism>,
     /// The directory of its persistent state. Required for restart faults.

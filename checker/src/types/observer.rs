@@ -177,6 +177,8 @@ pub enum CommandPhase {
     Retried,
     /// After the system had recovered.
     Final,
+    /// As a test that drives the cluster itself, and so chooses its faults.
+    OwnTest,
 }
 
 /// Why a command has not passed. The texts complete a sentence that begins with the command's name.

@@ -15,6 +15,7 @@ mod fix;
 pub mod gate;
 mod ledger;
 pub mod list;
+pub mod own_test;
 mod real_nodes;
 mod schedule;
 mod series;

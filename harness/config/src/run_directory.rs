@@ -64,6 +64,10 @@ files! {
     system: "internal/.system";
     /// The standard error of client programs.
     clients_log: "nodes/clients.log";
+    /// The standard error of the programs of the user's faults.
+    faults_log: "nodes/faults.log";
+    /// How the user's test says that it has ended, for the library that has started it.
+    finish_of_test: "internal/finish.json";
     verdict: "verdict.json";
     /// What `labrys shrink` has found to be the cause of the violation.
     cause: "internal/cause.json";
@@ -182,6 +186,11 @@ impl RunDirectory {
     pub fn messages(&self) -> [PathBuf; 3] {
         ["first", "idle", "second"]
             .map(|name| self.internal().join(format!("messages-{name}.jsonl")))
+    }
+
+    /// Returns the files that may have the output of the user's test. Its exit code decides which.
+    pub fn logs_of_test(&self) -> [PathBuf; 2] {
+        ["commands.log", "command-1.log"].map(|name| self.nodes().join("clients").join(name))
     }
 
     /// Points `OUT/latest` to this run, although later ones have begun.

@@ -183,6 +183,7 @@ fn set_up(
             .then(|| node_clock(config.clock_by))
             .transpose()?,
         failpoints: schedule.faults.iter().any(|fault| fault.fault.is_failpoint()),
+        spare_nodes: config.spare_nodes,
         disk_faults,
         reboots,
         observer_address: testbed.observer_address(),

@@ -10,7 +10,8 @@
 //! - `interpreter`: executes the operations that generators produce, and records them.
 //! - `workload`: loads the workload, which may be a program.
 //! - `under_test`: starts, observes and stops the system under test.
-//! - `faults`: plans faults and drives the nemesis.
+//! - `faults`: plans faults, and has the one door through which they begin and end.
+//! - `control`: lets the user's own faults and tests use that door, and drive the cluster.
 //! - `suite`: how the user's own commands take part. `labrys-suites` implements it.
 //! - `swarm`: randomizes unset options from the seed. `doctor`: checks this machine's
 //!   prerequisites. `resolve`: completes the options with both.
@@ -22,6 +23,8 @@ pub mod recorded;
 
 #[cfg(target_os = "linux")]
 pub mod campaign_file;
+#[cfg(target_os = "linux")]
+pub mod control;
 #[cfg(target_os = "linux")]
 mod deployment;
 #[cfg(target_os = "linux")]

@@ -39,7 +39,9 @@ pub(crate) async fn liveness(
     // The cached node status may predate the recovery, by seconds on a busy machine.
     let node = wait(cluster, config.recovery_timeout(), |signals| {
         let leader = newest_leader(signals)?;
-        config.node_names().into_iter().find(|node| (*node == leader) == targets_leader)
+        let names = cluster.node_names();
+        let mut present = cluster.present(0..names.len()).into_iter().map(|it| names[it].clone());
+        present.find(|node| (*node == leader) == targets_leader)
     });
     let node = tokio::select! {
         node = node => node,
@@ -52,7 +54,7 @@ pub(crate) async fn liveness(
     let fault = Fault::partition(PartitionShape::InboundData(target.clone()));
     let faults =
         faults.context("--inbound-cut: this testbed cannot inject faults. Remove the option")?;
-    tokio::task::block_in_place(|| faults.apply_unscheduled(&fault))?;
+    tokio::task::block_in_place(|| faults.begin(&fault, None))?;
     if cut == InboundCut::Removed
         && !tokio::task::block_in_place(|| remove(faults, target, config.recovery_timeout(), stop))?
     {
@@ -107,7 +109,7 @@ fn remove(faults: &FaultDriver, target: Target, within: Duration, stop: &Stop) -
     let removal = Fault::Membership { target, change: MembershipChange::Remove };
     let begin = Instant::now();
     while begin.elapsed() < within && !stop.is_requested() {
-        let seen = faults.apply_unscheduled(&removal)?.evidence.details;
+        let seen = faults.begin(&removal, None)?.2.evidence.details;
         if !seen.iter().any(|seen| matches!(seen.effect, Effect::MembershipPending { .. })) {
             return Ok(true);
         }

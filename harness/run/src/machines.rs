@@ -13,7 +13,7 @@ use labrys_testbed::{
     Upload, route_through_ssh,
 };
 
-use crate::faults::planned;
+use crate::faults::{planned, possible_faults};
 
 /// Builds the testbed of a run whose nodes are on other machines.
 pub(crate) fn build(
@@ -24,7 +24,7 @@ pub(crate) fn build(
     run_tag: &RunTag,
     upload: Upload<'_>,
 ) -> Result<Box<dyn Testbed>> {
-    let inventory = config.hosts.first(config.nodes);
+    let inventory = config.hosts.first(config.all_nodes());
     let connect = || {
         let run = directory.path().file_name().unwrap_or_default().to_string_lossy();
         let mut features = features(config, schedule);
@@ -48,9 +48,9 @@ pub(crate) fn build(
 
 /// Performs the preflight of a run, and also examines what only other faults would need.
 pub fn examine(config: &TestConfig, system: &System) -> Result<Diagnosis> {
-    let inventory = config.hosts.first(config.nodes);
+    let inventory = config.hosts.first(config.all_nodes());
     route_clients(config, system)?;
-    let mut features = features(config, &planned(config)?.schedule);
+    let mut features = features(config, &possible_faults(config, &planned(config)?.schedule)?);
     for (feature, is_required) in &mut features {
         *is_required |= matches!(feature, Feature::RealClock | Feature::Reboot);
     }
@@ -85,7 +85,7 @@ pub fn examine(config: &TestConfig, system: &System) -> Result<Diagnosis> {
 /// Sends the clients' connections through ssh if there is no other way, and returns whether it
 /// does.
 pub(crate) fn route_clients(config: &TestConfig, system: &System) -> Result<bool> {
-    let inventory = config.hosts.first(config.nodes);
+    let inventory = config.hosts.first(config.all_nodes());
     let has_ssh = config.capabilities().starts_nodes
         || inventory.faults
         || inventory.process.is_some()
@@ -94,17 +94,17 @@ pub(crate) fn route_clients(config: &TestConfig, system: &System) -> Result<bool
 }
 
 fn client_ports(config: &TestConfig, system: &System) -> Vec<Option<u16>> {
-    let defaults = config.hosts.machines.iter().zip(system.client_ports(config.nodes));
+    let defaults = config.hosts.machines.iter().zip(system.client_ports(config.all_nodes()));
     defaults.map(|(machine, default)| machine.client_port().or(default)).collect()
 }
 
 fn needs(config: &TestConfig, system: &System, features: &[(Feature, bool)]) -> Vec<Needs> {
     let needs = if config.capabilities().starts_nodes {
         let installed = labrys_catalog::load::installed(system, config.hosts.directory());
-        let needs = system.needs(config.nodes).into_iter();
+        let needs = system.needs(config.all_nodes()).into_iter();
         needs.map(|needs| Needs { installed: installed.clone(), ..needs }).collect()
     } else {
-        vec![Needs::default(); config.nodes]
+        vec![Needs::default(); config.all_nodes()]
     };
     needs.into_iter().map(|needs| Needs { features: features.to_vec(), ..needs }).collect()
 }

@@ -9,8 +9,8 @@ use labrys_config::run_directory::RunDirectory;
 use labrys_faults::types::Scheduled;
 use labrys_history::Recorder;
 
+use crate::control::ControlSocket;
 use crate::faults::FaultDriver;
-use crate::interpreter::EventSink;
 use crate::under_test::Cluster;
 
 /// Finds the suite of a run that has a command, once its cluster is up.
@@ -26,17 +26,13 @@ pub trait Suite: Send + Sync {
     /// Records what has happened so far, and all that follows, in the history.
     fn record_in(&self, recorder: &Arc<Recorder>) -> Result<()>;
 
-    /// Starts commands at the run's rate until its time limit, and waits for their ends.
-    async fn drive(self: Arc<Self>) -> Result<()>;
+    /// Starts commands at the run's rate until its time limit, and waits for their ends. A test that
+    /// drives the cluster itself runs once, and gets a `socket` for that.
+    async fn drive(self: Arc<Self>, socket: Option<ControlSocket>) -> Result<()>;
 
     /// Tries `faults` in turn. Stops after the first that makes a command fail, because its damage
     /// would be blamed on the later ones too.
-    async fn sweep(
-        &self,
-        faults: &[Scheduled],
-        nemesis: &FaultDriver,
-        history: &dyn EventSink,
-    ) -> Result<()>;
+    async fn sweep(&self, faults: &[Scheduled], nemesis: &FaultDriver) -> Result<()>;
 
     /// Runs the commands that follow the recovery, one after another.
     async fn finish(&self) -> Result<()>;

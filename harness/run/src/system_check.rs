@@ -1,6 +1,7 @@
 //! [`SystemCheck`]: tries a description step by step, for `labrys system check`.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -16,6 +17,7 @@ use labrys_testbed::namespaces::TestNamespaces;
 use labrys_testbed::{LocalTestbed, OBSERVER_ADDRESS};
 use serde::{Deserialize, Serialize};
 
+use crate::faults::start_nemesis_of_check;
 use crate::recorded::result::RunResult;
 use crate::runner::child::{self, tell};
 use crate::runner::{Listener, Message, Purpose, RunRequest, Runner};
@@ -49,8 +51,13 @@ impl SystemCheck {
         listener: Listener<'_>,
     ) -> Result<Option<PathBuf>> {
         let directory = tempfile::Builder::new().prefix("labrys-check-").tempdir()?;
-        let works: bool =
-            child::call(&runner.program, COMMAND, &(self, directory.path()), None, listener)?;
+        let works: bool = child::call(
+            std::process::Command::new(&runner.program),
+            COMMAND,
+            &(self, directory.path()),
+            None,
+            listener,
+        )?;
         interrupt::check()?;
         Ok((!works).then(|| directory.keep()))
     }
@@ -132,8 +139,10 @@ impl SystemCheck {
             ..workload.adapt(ClusterSettings::new(program, Seed(1)), &system.description)
         };
         labrys_sanitize::output::begin(directory)?;
-        let cluster = Cluster::new(system, testbed.hosts, &settings)?;
-        let trial = Trial::new(&cluster, workload, self.recovery_timeout)
+        let cluster = Arc::new(Cluster::new(system, testbed.hosts.clone(), &settings)?);
+        cluster.open_logs()?;
+        let faults = start_nemesis_of_check(&testbed, &cluster, directory)?;
+        let trial = Trial::new(&cluster, &faults, workload, self.recovery_timeout)
             .run(|what, status| tell(Message::Step(what.to_owned(), status)));
         let runtime = tokio::runtime::Runtime::new()?;
         let works = runtime.block_on(

@@ -263,7 +263,10 @@ impl Executor {
             }
             CommandPhase::Repeated => "in its second execution",
             CommandPhase::Final => "after the recovery",
-            CommandPhase::Main | CommandPhase::Driving | CommandPhase::Retried => return,
+            CommandPhase::Main
+            | CommandPhase::Driving
+            | CommandPhase::Retried
+            | CommandPhase::OwnTest => return,
         };
         if first_skips.get(&command.name).is_some_and(|first| judgement.skipped_tests > *first) {
             judgement.shortfall.get_or_insert(format!("skips tests {when} that it ran at first"));
@@ -337,6 +340,8 @@ impl Executor {
             node: command.node,
             working_directory: self.working_directory.clone(),
             within,
+            variables: Vec::new(),
+            terminal: None,
         };
         tokio::task::spawn_blocking(move || cluster.execute(&execution)).await?
     }

@@ -188,7 +188,8 @@ impl Circumstances<'_> {
         };
     }
 
-    fn judge_history(&self, history: &Path, judgement: &mut Judgement) {
+    /// Checks a history that the command has recorded.
+    pub fn judge_history(&self, history: &Path, judgement: &mut Judgement) {
         let file = history.file_name().unwrap_or_default().display();
         let verdict = match self.check(history) {
             Ok(verdict) => verdict,

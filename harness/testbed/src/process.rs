@@ -224,6 +224,13 @@ pub fn end_with_this_thread(command: &mut Command) -> &mut Command {
     }
 }
 
+/// Makes this process get SIGTERM when the thread that has started it ends.
+pub fn terminate_with_parent() -> std::io::Result<()> {
+    let parent = rustix::process::getppid();
+    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::TERM))?;
+    if rustix::process::getppid() == parent { Ok(()) } else { Err(Errno::INTR.into()) }
+}
+
 /// Replaces a file atomically: readers see either the old contents or the new.
 pub fn write_atomically(path: &Path, content: &[u8]) -> std::io::Result<()> {
     let mut name = path.file_name().unwrap_or_default().to_os_string();

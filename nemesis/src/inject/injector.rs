@@ -258,13 +258,18 @@ impl<'a> Node<'a> {
 
     /// Returns whether the daemon must be alive after this fault is undone.
     pub fn should_be_running(&self) -> bool {
-        !self.is_held_down() && !self.has_disk_fault() && !self.run.is_shut_down
+        !self.is_held_down() && !self.has_disk_fault() && !self.stays_down()
     }
 
-    /// Restarts the daemon, unless it is alive, another fault keeps the node down, or the nodes
-    /// have been shut down.
+    /// Returns whether the node is absent, or all nodes have been shut down.
+    fn stays_down(&self) -> bool {
+        self.run.is_shut_down || self.daemon().is_ok_and(|daemon| daemon.is_absent)
+    }
+
+    /// Restarts the daemon, unless it is alive, another fault keeps the node down, or it stays
+    /// down for good.
     pub fn restart(&self) -> StepResult {
-        if self.run.is_shut_down {
+        if self.stays_down() {
             return Ok(());
         }
         self.record(if self.is_held_down() {

@@ -44,6 +44,7 @@ fn injector_of(node: &Node<'_>) -> &'static dyn Injector {
             &restart::GracefulRestart
         }
         Fault::Restart { data: RestartData::Empty | RestartData::Stale, .. } => &restart::Restart,
+        Fault::Own { .. } => unreachable!("the harness performs the faults of the user"),
     }
 }
 

@@ -224,5 +224,5 @@ def _program() -> str:
 
     found = shutil.which("labrys", path=os.path.dirname(sys.executable)) or shutil.which("labrys")
     if found is None:
-        raise Error("the program `labrys` is not in PATH")
+        raise Error("the program `labrys` is not in PATH. Install it, or add its directory to PATH")
     return found

@@ -30,6 +30,9 @@ pub enum Command {
     /// Perform one run; started by every command that makes runs
     #[command(name = runner::COMMAND, hide = true)]
     RunProcess,
+    /// Run one test of yours; started by the libraries for pytest, Go and Rust
+    #[command(hide = true)]
+    OwnTest { request: String },
     /// Try a description; started by `labrys system check`
     #[command(name = system_check::COMMAND, hide = true)]
     SystemCheckProcess,
@@ -62,6 +65,7 @@ pub fn run(command: Command) -> Outcome {
         Command::Agent(arguments) => agent::run(&arguments)?,
         Command::NemesisProcess { setup } => serve_nemesis(&setup, programs(Vec::new()))?,
         Command::RunProcess => runner::serve(labrys_suites::find)?,
+        Command::OwnTest { request } => return super::own_test::run(&request),
         Command::SystemCheckProcess => system_check::serve()?,
         Command::SupervisorProcess => runner::serve_supervisor()?,
         Command::SupervisedRun => runner::serve_supervised(labrys_suites::find)?,

@@ -18,7 +18,8 @@ pub(super) fn tallies(run: &Run<'_>) -> BTreeMap<String, FaultCoverage> {
         }
     }
     let mut active: BTreeMap<&str, Vec<(u64, u64)>> = BTreeMap::new();
-    for fault in &run.faults {
+    // The parts of a user's fault count as that fault.
+    for fault in run.faults.iter().filter(|fault| fault.within.is_none()) {
         let family = families.entry(fault.kind().to_owned()).or_default();
         family.applied += 1;
         if took_effect(fault) {

@@ -75,7 +75,8 @@ impl Outcomes {
             let Observation::Command { name, phase, problems, log_file, .. } = observation else {
                 continue;
             };
-            let follows_fault = phase != CommandPhase::Repeated && event.time_ns >= first_fault_ns;
+            let follows_fault = phase == CommandPhase::OwnTest
+                || (phase != CommandPhase::Repeated && event.time_ns >= first_fault_ns);
             let may_fail =
                 phase == CommandPhase::Retried || phase == CommandPhase::Driving && follows_fault;
             let first_attempt_ns = retried_since_ns.take().unwrap_or(event.time_ns);
@@ -201,6 +202,7 @@ fn describe(
         CommandPhase::Repeated => {
             " without any fault, when it was run a second time on the same data"
         }
+        CommandPhase::OwnTest => "",
         _ if !follows_fault => " before any fault took effect",
         CommandPhase::Final => " after the faults had ended",
         CommandPhase::First

@@ -185,7 +185,7 @@ fn fetch(config: &TestConfig, run: &RunDirectory, with_data: bool) -> Result<()>
         .directory()
         .join("runs")
         .join(run.path().file_name().unwrap_or_default());
-    let is_own = machines.inventory == config.hosts.first(config.nodes)
+    let is_own = machines.inventory == config.hosts.first(config.all_nodes())
         && machines.nodes.iter().all(|node| node.directory.parent() == Some(&own));
     ensure!(is_own, "its journal names other machines, or another run");
     // The run's process has ended, so no agent needs to wait for it.

@@ -53,6 +53,8 @@ pub struct ClusterSettings {
     pub seed: Seed,
     /// The mechanism for clock faults, if the run has any.
     pub clock: Option<NodeClock>,
+    /// How many of the nodes, counted from the last, are spares.
+    pub spare_nodes: usize,
     /// Whether the nodes must have failpoints.
     pub failpoints: bool,
     /// Whether the nodes' data is on fault-injecting disks ([`labrys_testbed::disks`]).
@@ -95,6 +97,7 @@ impl ClusterSettings {
             defects: Vec::new(),
             seed,
             clock: None,
+            spare_nodes: 0,
             failpoints: false,
             disk_faults: false,
             reboots: false,

@@ -30,7 +30,7 @@ pub use self::states::NamedState;
 pub use self::variables::{OPERATION_VARIABLES, Variables};
 use labrys_checker::is_path;
 use labrys_config::files::parse_toml;
-use labrys_config::{ConfigError, TestOptions};
+use labrys_config::{ConfigError, OwnFaults, TestOptions, UserCommands};
 use labrys_workloads::WORKLOADS;
 
 /// A system under test. In command lines and files, `{name}` is a variable; see [`Variables`].
@@ -132,6 +132,9 @@ pub struct Description {
     /// Commands for application and membership faults.
     #[schemars(with = "Option<Commands>")]
     pub commands: Option<toml::Value>,
+    /// Faults that you have written, by name. Files are relative to the description. See
+    /// docs/own-faults.md.
+    pub own_faults: OwnFaults,
     /// The approximate time to elect a new leader, e.g. `2s`. May contain option variables. Fault
     /// timing scales with it.
     pub failover_time: Option<String>,
@@ -451,8 +454,8 @@ impl Description {
         self.workloads.iter().any(|name| name == labrys_workloads::register::NAME)
     }
 
-    /// Resolves the paths of workloads and models, which are relative to the description, against
-    /// `directory`.
+    /// Resolves the paths of workloads, models and faults, which are relative to the description,
+    /// against `directory`.
     pub fn anchor_paths(&mut self, directory: &Path) {
         let names = self.workloads.iter_mut().chain(self.models.values_mut());
         for path in names
@@ -461,6 +464,10 @@ impl Description {
             .filter(|name| is_path(name))
         {
             *path = directory.join(&path).to_string_lossy().into_owned();
+        }
+        let of_defaults = self.defaults.own_faults.iter_mut();
+        for fault in of_defaults.chain([&mut self.own_faults]).flat_map(|all| all.0.values_mut()) {
+            fault.file = directory.join(&fault.file).to_string_lossy().into_owned();
         }
     }
 
@@ -631,6 +638,17 @@ impl Description {
                 .commands
                 .as_ref()
                 .is_some_and(|commands| commands.to_string().contains(variable))
+    }
+
+    /// Returns the commands under `commands.by-name` that have names of the user's, as written.
+    pub fn own_commands(&self) -> UserCommands {
+        let by_name = self.commands.as_ref().and_then(|commands| commands.get("by-name")).cloned();
+        // `check` has refused a malformed table.
+        let mut commands: UserCommands =
+            by_name.and_then(|table| table.try_into().ok()).unwrap_or_default();
+        let names = commands.custom_names();
+        commands.0.retain(|name, _| names.contains(name));
+        commands
     }
 
     /// Returns the fault commands, expanded with a node's variables.

@@ -11,7 +11,7 @@ use anyhow::Result;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::{ModelId, is_path};
 use labrys_config::{ClockControl, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, invalid};
-use labrys_faults::types::{Family, Fault};
+use labrys_faults::types::{Condition, Family, Fault, Trigger, TriggerEvent};
 use labrys_host::NodeCommandName;
 use labrys_testbed::image;
 
@@ -64,6 +64,11 @@ impl System {
             std::fs::write(directory.join(name), content)?;
         }
         Ok(System { directory: std::path::absolute(directory)?, ..self.clone() })
+    }
+
+    /// Returns the path of a file that the options name, which may be one of a built-in system.
+    pub fn locate(&self, name: &str) -> String {
+        name.replace("{system}", &self.directory.to_string_lossy())
     }
 
     /// Caches the system's images; see [`image::fetch`]. Call it before entering the test's
@@ -120,6 +125,11 @@ impl System {
                 .check_option(name, value)
                 .map_err(|problem| invalid("--option", problem))?;
         }
+        if config.spare_nodes > 0 && !self.description.roles.is_empty() {
+            let problem = "the roles of this system fix its nodes. Raise the `count` of a role, \
+                and let your test or fault remove the node first";
+            return Err(invalid("spare-nodes", problem));
+        }
         if let Some(count) = self.description.node_count().filter(|count| *count != config.nodes) {
             return Err(invalid(
                 "--nodes",
@@ -167,7 +177,9 @@ impl System {
             return Err(invalid("--inbound-cut", problem));
         }
         self.check_defects(config)?;
-        self.check_triggers(config).map_err(|problem| invalid("--faults", problem))?;
+        for trigger in config.faults.0.iter().filter_map(|fault| fault.trigger()) {
+            self.check_trigger(&trigger).map_err(|problem| invalid("--faults", problem))?;
+        }
         self.protocol.as_ref().map_or(Ok(()), |protocol| protocol.check(config))
     }
 
@@ -238,13 +250,35 @@ impl System {
         Ok(())
     }
 
-    /// Refuses a fault that waits for a state which the description does not name.
-    fn check_triggers(&self, config: &TestConfig) -> Result<(), String> {
+    /// Refuses a trigger that could never fire, because Labrys does not see what it waits for.
+    pub fn check_trigger(&self, trigger: &Trigger) -> Result<(), String> {
         let states = &self.description.states;
-        let triggers = config.faults.0.iter().filter_map(|fault| fault.trigger());
-        let mut unknown =
-            triggers.filter_map(|trigger| trigger.unknown_state(states.keys().map(String::as_str)));
-        unknown.next().map_or(Ok(()), Err)
+        if let Some(problem) = trigger.unknown_state(states.keys().map(String::as_str)) {
+            return Err(problem);
+        }
+        let needs_leaders = match trigger {
+            Trigger::After(event) => *event == TriggerEvent::NewLeader,
+            Trigger::While(condition) => {
+                *condition == Condition::NoLeader && !states.contains_key(&condition.to_string())
+            }
+        };
+        if needs_leaders && !self.knows_leaders() {
+            return Err(format!("`{trigger}`: {}", self.why_no_leaders()));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the protocol or `leads` tells which node leads.
+    pub fn knows_leaders(&self) -> bool {
+        self.description.members(1).iter().any(|member| {
+            member.description.leads.is_some()
+                || self.protocol.as_ref().is_some_and(|protocol| protocol.has_status(&member.role))
+        })
+    }
+
+    /// Returns the message for something that needs [`System::knows_leaders`].
+    pub fn why_no_leaders(&self) -> String {
+        format!("Labrys cannot tell who leads `{}`. Add `leads` to its description", self.name)
     }
 
     /// Refuses a workload whose operations the clients do not support. A workload file is always

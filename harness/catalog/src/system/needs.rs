@@ -42,6 +42,7 @@ impl System {
             [&config.workload, &config.model]
                 .into_iter()
                 .chain(config.command.first())
+                .chain(config.own_faults.0.values().map(|fault| &fault.file))
                 .map(PathBuf::from),
         );
         files.retain(|file| file.is_file());

@@ -52,6 +52,11 @@ impl TestConfig {
                 self.date
             ),
         )?;
+        check(
+            self.all_nodes() <= MAX_NODES,
+            "spare-nodes",
+            format!("with them, there are more than {MAX_NODES} nodes"),
+        )?;
         self.check_clients()?;
         self.check_durations()?;
         self.check_hosts()?;
@@ -61,6 +66,7 @@ impl TestConfig {
         }
         self.check_clock_by()?;
         self.check_disk()?;
+        self.check_own_faults()?;
         self.check_faults()?;
         self.check_sweep()?;
         check(
@@ -80,7 +86,7 @@ impl TestConfig {
             one_of("--workload", &self.workload, &workloads)?;
         }
         check(
-            !self.has_command() || self.workload == NO_WORKLOAD,
+            !self.has_command() || self.has_own_test() || self.workload == NO_WORKLOAD,
             "--workload",
             "the command is the workload. Remove one of them",
         )?;
@@ -205,9 +211,9 @@ impl TestConfig {
         }
         self.hosts.check().map_err(|problem| invalid("--hosts", problem))?;
         check(
-            count == 0 || count >= self.nodes,
+            count == 0 || count >= self.all_nodes(),
             "--nodes",
-            format!("{} nodes need as many machines, but --hosts has {count}", self.nodes),
+            format!("{} nodes need as many machines, but --hosts has {count}", self.all_nodes()),
         )
     }
 }

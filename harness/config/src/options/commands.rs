@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{ConfigError, TestConfig, check};
 
-/// The user's commands for application faults, by name. They run on a node, with all variables of
-/// the system description.
+/// The user's commands, by name: the short form of a fault of one's own. They run on a node, with
+/// all variables of the system description.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct UserCommands(pub BTreeMap<String, NodeCommand>);
@@ -53,7 +53,8 @@ impl TestConfig {
         check(
             !needs_custom || !custom.is_empty(),
             "commands",
-            "application-command needs a command. Add the table [commands] to the campaign file",
+            "application-command needs a command. Add the table [commands] to the campaign file, or \
+             [commands.by-name] to the description",
         )?;
         for fault in self.listed_faults() {
             if let Fault::Application { command: NodeCommandName::Command(name), .. } = fault {

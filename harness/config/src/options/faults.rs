@@ -139,7 +139,11 @@ impl TestConfig {
         for name in names.filter(|name| *name != "none") {
             let names = match name {
                 "all" => {
-                    tolerated_families().filter_map(|family| self.kind_for_all(family)).collect()
+                    let ours = tolerated_families().filter_map(|family| self.kind_for_all(family));
+                    let own = self.own_faults.0.iter().filter(|(_, fault)| fault.by_default);
+                    ours.map(|name| -> &str { name })
+                        .chain(own.map(|(name, _)| name.as_str()))
+                        .collect()
                 }
                 name => vec![name],
             };
@@ -148,8 +152,9 @@ impl TestConfig {
             let skips_unsupported =
                 name == "all" && (self.capabilities().starts_nodes || self.hosts.faults);
             for name in names {
-                let kind: FaultKind = name.parse().map_err(|error| invalid("--nemesis", error))?;
-                match self.why_unsupported(&Needs::of_kind(&kind)) {
+                let kind = self.parse_kind(name).map_err(|error| invalid("--nemesis", error))?;
+                let problem = self.why_unsupported(&Needs::of_kind(&kind));
+                match problem.or_else(|| self.why_own_is_unsupported(kind.name())) {
                     Some(_) if skips_unsupported => {}
                     Some(problem) => return Err(invalid("--nemesis", problem)),
                     None if kinds.contains(&kind) => {}
@@ -203,8 +208,7 @@ impl TestConfig {
         for name in
             self.require_effect.iter().filter(|name| !["all", "none"].contains(&name.as_str()))
         {
-            let kind: FaultKind =
-                name.parse().map_err(|error| invalid("--require-effect", error))?;
+            let kind = self.parse_kind(name).map_err(|error| invalid("--require-effect", error))?;
             let family = kind.family().filter(|family| requested.contains(family));
             required.insert(family.ok_or_else(|| {
                 invalid(
@@ -299,18 +303,19 @@ impl TestConfig {
     /// Returns whether some fault may restart a node with a different version of the system's
     /// program.
     pub fn has_upgrades(&self) -> Result<bool, ConfigError> {
-        let is_upgrade =
-            |fault: &Fault| matches!(fault, Fault::Restart { data: RestartData::OtherVersion, .. });
-        Ok(self.fault_kinds()?.iter().any(|kind| kind.name().starts_with("upgrade"))
-            || self.listed_faults().any(is_upgrade))
+        self.restarts_on(RestartData::OtherVersion)
     }
 
     /// Returns whether some fault copies a node's data, to restart the node on it later.
     pub fn copies_data(&self) -> Result<bool, ConfigError> {
-        let is_stale =
-            |fault: &Fault| matches!(fault, Fault::Restart { data: RestartData::Stale, .. });
-        Ok(self.fault_kinds()?.iter().any(|kind| kind.name() == "restart-stale")
-            || self.listed_faults().any(is_stale))
+        self.restarts_on(RestartData::Stale)
+    }
+
+    fn restarts_on(&self, wanted: RestartData) -> Result<bool, ConfigError> {
+        let is_such =
+            |fault: &Fault| matches!(fault, Fault::Restart { data, .. } if *data == wanted);
+        let mut kinds = self.fault_kinds()?.into_iter().chain(self.needed_kinds()?);
+        Ok(kinds.any(|kind| kind.restarts_on(wanted)) || self.listed_faults().any(is_such))
     }
 
     /// Checks that each name in a fault's target is the name of a node, of a replication group

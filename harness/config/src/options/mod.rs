@@ -13,6 +13,7 @@ mod commands;
 mod concurrency;
 mod disk;
 mod faults;
+mod own_faults;
 mod recovery;
 mod secrets;
 mod support;
@@ -38,6 +39,7 @@ use crate::inventory::Inventory;
 pub use self::commands::UserCommands;
 pub use self::concurrency::{Concurrency, MIN_THREADS_FOR_TWO_WRITERS};
 pub use self::faults::{ClockControl, InboundCut, tolerated_families};
+pub use self::own_faults::{OwnFault, OwnFaults};
 pub use self::recovery::RecoveryTimeout;
 pub use self::sweep::Sweep;
 pub use self::testbed::{Capabilities, TestbedKind};
@@ -145,6 +147,14 @@ macro_rules! options {
                 }
                 self.option = merge_options(self.option, other.option.take());
                 self.secret = merge_options(self.secret, other.secret.take());
+                if let (Some(ours), Some(others)) = (&mut self.commands, &mut other.commands) {
+                    others.0.append(&mut ours.0);
+                    self.commands = None;
+                }
+                if let (Some(ours), Some(others)) = (&mut self.own_faults, &mut other.own_faults) {
+                    others.0.append(&mut ours.0);
+                    self.own_faults = None;
+                }
                 TestOptions {
                     $($field: self.$field.or(other.$field),)+
                     swarm: self.swarm.or(other.swarm),
@@ -176,8 +186,9 @@ macro_rules! options {
                     groups: Vec::new(),
                 };
                 if !nodes_was_given && !config.hosts.machines.is_empty() {
-                    config.nodes = config.hosts.machines.len();
+                    config.nodes = config.hosts.machines.len().saturating_sub(config.spare_nodes);
                 }
+                config.resolve_listed_commands();
                 if !consistency_was_given && config.workload == sessions::NAME {
                     config.consistency = Guarantee::default().to_string();
                 }
@@ -422,8 +433,20 @@ options! {
     /// The file is a run's internal/schedule.jsonl, or TOML with `faults = [...]`
     [value_name = "FILE", value_parser = read_faults]
     faults: FaultList = FaultList::default();
-    /// Named commands that the fault kind application-command runs on the nodes
+    /// Named commands that run on the nodes. Each is a kind of fault, and the kind
+    /// application-command picks one at random
     @skip commands: UserCommands = UserCommands::default();
+    /// Your own faults, by name, besides those of the description. See docs/own-faults.md
+    @skip own_faults: OwnFaults = OwnFaults::default();
+    /// The name of the test that `command` runs, if that drives the cluster itself. It runs once,
+    /// for at most `time-limit`. See docs/own-tests.md
+    @skip own_test: String = String::new();
+    /// The kinds of faults that such a test begins, as far as they must be prepared: `power-cut`,
+    /// `disk`, `clock`, `upgrade` or `application-failpoint`
+    @skip needs: Vec<String> = Vec::new();
+    /// Number of further nodes, which stay down until a fault or test of your own starts them. The
+    /// clients of a workload do not use them
+    @skip spare_nodes: usize = 0;
 }
 
 impl TestOptions {
@@ -449,7 +472,9 @@ impl TestOptions {
 
     /// Returns the options that may name files.
     pub fn file_names(&mut self) -> impl Iterator<Item = &mut String> {
-        [&mut self.system, &mut self.workload, &mut self.model].into_iter().flatten()
+        let faults = self.own_faults.iter_mut().flat_map(|faults| faults.0.values_mut());
+        let named = [&mut self.system, &mut self.workload, &mut self.model].into_iter().flatten();
+        named.chain(faults.map(|fault| &mut fault.file))
     }
 
     /// Names the files below `directory` by relative paths, so that the options also work in
@@ -567,7 +592,10 @@ impl TestConfig {
 
     /// Returns whether the run is only a command, without a system or faults.
     pub fn is_standalone_command(&self) -> bool {
-        self.has_command() && self.system == NO_SYSTEM && self.has_faults().is_ok_and(|has| !has)
+        self.has_command()
+            && !self.has_own_test()
+            && self.system == NO_SYSTEM
+            && self.has_faults().is_ok_and(|has| !has)
     }
 
     /// Returns whether the nodes run on the machines that `--hosts` or `--attach` lists.
@@ -602,8 +630,17 @@ impl TestConfig {
                 .map_or(&*self.workload, |entry| entry.checked_by.name())
         };
         // With a command, `--model` applies to the histories that the command records, not to the
-        // run's own.
-        if self.model.is_empty() || self.has_command() { of_workload() } else { &self.model }
+        // run's own, unless that has a workload too.
+        if self.model.is_empty() || self.model_is_for_commands() {
+            of_workload()
+        } else {
+            &self.model
+        }
+    }
+
+    /// Returns whether `model` checks the histories that a command records.
+    pub fn model_is_for_commands(&self) -> bool {
+        self.has_command() && self.workload == NO_WORKLOAD
     }
 
     /// Returns the isolation level, or the default if the workload uses session guarantees.
@@ -622,11 +659,11 @@ impl TestConfig {
             self.hosts
                 .machines
                 .iter()
-                .take(self.nodes)
+                .take(self.all_nodes())
                 .map(|machine| machine.name.clone())
                 .collect()
         } else if self.groups.is_empty() {
-            crate::inventory::numbered_names(self.nodes)
+            crate::inventory::numbered_names(self.all_nodes())
         } else {
             self.groups.iter().flat_map(|group| group.nodes.clone()).collect()
         }

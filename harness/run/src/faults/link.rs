@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{BufReader, ErrorKind};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::Mutex;
 use std::time::Duration;
@@ -12,13 +12,23 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use labrys_faults::types::{FaultReport, Request};
 use labrys_nemesis::{
-    ClientError, NemesisClient, Programs, ServeConfig, Timeouts, ignore_terminal_signals, serve,
-    start_high_priority_session,
+    ClientError, NemesisClient, Programs, RunTag, ServeConfig, Timeouts, ignore_terminal_signals,
+    serve, start_high_priority_session,
 };
 use labrys_testbed::process::{lock, wait_for};
-use labrys_testbed::{FaultLink, hosts_from};
+use labrys_testbed::{FaultLink, NetnsTestbedConfig, hosts_from};
+use serde::{Deserialize, Serialize};
 
-use super::NemesisSetup;
+/// The contents of the nemesis process's setup file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NemesisSetup {
+    /// The tag on everything that the nemesis creates on hosts.
+    pub run_tag: RunTag,
+    /// The write-ahead journal of faults.
+    pub journal: PathBuf,
+    /// The machines.
+    pub testbed: NetnsTestbedConfig,
+}
 
 /// Time for the nemesis to respond to a request. The timeouts inside the nemesis are much shorter,
 /// and the interpreter's timeout for a nemesis operation is longer.

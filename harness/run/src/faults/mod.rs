@@ -16,12 +16,15 @@ mod start;
 mod triggers;
 
 pub(crate) use budget::OutageBudget;
-pub use driver::{FaultDriver, NemesisSetup, describe};
+pub use driver::{FaultDriver, describe};
+pub(crate) use driver::{OwnEffect, UserFaults};
 pub use generator::{Action, PlannedFaults, Signals, SkippedFaults, operation, step_of};
 pub use io_points::io_point_coverage;
 pub(crate) use io_points::move_io_points;
 pub(crate) use kept::kept_faults;
 pub use kept::{note_of_kept, pin};
-pub use link::serve_nemesis;
+pub use link::{NemesisSetup, serve_nemesis};
+pub(crate) use planned::possible_faults;
 pub use planned::{announce, planned, stall_time, unplanned_faults, without_unplanned_faults};
-pub(crate) use start::start_nemesis;
+pub(crate) use start::{start_nemesis, start_nemesis_of_check};
+pub(crate) use triggers::{Awaited, Happened};

@@ -27,6 +27,17 @@ pub fn planned(config: &TestConfig) -> Result<Plan, ConfigError> {
     Ok(plan)
 }
 
+/// Returns what a run must be prepared for: its `schedule`, and examples of the faults that the
+/// user's programs need.
+pub(crate) fn possible_faults(
+    config: &TestConfig,
+    schedule: &Schedule,
+) -> Result<Schedule, ConfigError> {
+    let examples = config.needed_kinds()?.into_iter().flat_map(|kind| kind.examples());
+    let needed = examples.map(|fault| Scheduled::at(0, 0, fault));
+    Ok(Schedule { faults: schedule.faults.iter().cloned().chain(needed).collect() })
+}
+
 /// Returns how long a stall of a sweep lasts.
 pub fn stall_time(config: &TestConfig) -> Duration {
     // With a failover time of 1 s, 35 s outlasts the common timeout of 30 s. Without `--finally`
@@ -106,7 +117,7 @@ pub fn announce(
 fn requested_faults(config: &TestConfig, plan: &Plan) -> Result<Vec<RequestedFaults>, ConfigError> {
     let is_named = |name: &str| config.require_effect.iter().any(|required| required == name);
     let listed = (1..).zip(&config.faults.0).map(|(id, timed)| RequestedFaults {
-        name: format!("fault {id} ({})", timed.fault.family()),
+        name: format!("fault {id} ({})", timed.fault.kind_name()),
         ids: vec![id],
         is_required: !timed.optional && !is_named("none"),
         left_out: None,

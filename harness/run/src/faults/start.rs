@@ -1,100 +1,161 @@
-//! Starts the nemesis of a run on real nodes.
+//! Starts the nemesis of a run, and the [`FaultDriver`] in front of it.
 
-use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use labrys_config::run_directory::RunDirectory;
-use labrys_config::{InboundCut, TestConfig};
+use labrys_config::{InboundCut, TestConfig, UserCommands};
 use labrys_faults::types::{Family, Fault, Request, Schedule};
-use labrys_history::MonotonicClock;
-use labrys_host::{FailpointCommands, NodeCommandName};
-use labrys_nemesis::View;
-use labrys_sort::InsertAll as _;
-use labrys_testbed::{FaultLink, Injectors};
+use labrys_history::{Clock, MonotonicClock};
+use labrys_host::{FailpointCommands, NodeCommandName, SharedNetwork};
+use labrys_nemesis::{RunTag, View};
+use labrys_seed::Seed;
+use labrys_testbed::{FaultLink, Injectors, Testbed};
 
-use super::driver::{FaultDriver, NemesisSetup};
+use super::driver::{DriverParts, FaultDriver, Look, UserFaults};
 use super::io_points::IoPoints;
-use super::link::NemesisProcess;
+use super::link::{NemesisProcess, NemesisSetup};
 use crate::deployment::Deployment;
+use crate::interpreter::{EventSink, MemorySink};
+use crate::under_test::Cluster;
 
-/// Starts the nemesis, unless the run has no faults.
+/// Starts the nemesis, unless the run can have no faults.
 pub(crate) fn start_nemesis(
     config: &TestConfig,
     directory: &RunDirectory,
     deployment: &Deployment,
     schedule: &Schedule,
-    clock: MonotonicClock,
+    (history, clock): (Arc<dyn EventSink>, MonotonicClock),
+    user_faults: Arc<dyn UserFaults>,
 ) -> Result<Option<FaultDriver>> {
-    if schedule.faults.is_empty() && config.inbound_cut == InboundCut::None {
+    let is_needed = !schedule.faults.is_empty()
+        || config.inbound_cut != InboundCut::None
+        || config.has_own_test();
+    if !is_needed {
         return Ok(None);
     }
+    let Some(nemesis) = connect(&*deployment.testbed, &deployment.run_tag, directory)? else {
+        return Ok(None);
+    };
     let cluster = Arc::clone(&deployment.cluster);
-    let daemons = cluster.node_names().into_iter().enumerate();
-    let daemons = daemons.map(|(node, name)| {
-        let mut daemon = cluster.daemon_spec(node);
-        daemon.network = deployment.networks.get(node).cloned().map(Box::new);
-        let known = daemon.commands.get_or_insert_default();
-        known.by_name.extend(
-            config
-                .commands
-                .0
-                .iter()
-                .map(|(name, command)| (name.clone(), cluster.expand(node, command))),
-        );
-        (name, daemon)
-    });
-    let daemons: BTreeMap<_, _> = daemons.insert_all();
-    let known = daemons.values().find_map(|daemon| daemon.commands.as_ref()?.failpoints.as_deref());
-    let is_supported = |name: &NodeCommandName| {
-        daemons
-            .values()
-            .filter_map(|daemon| daemon.commands.as_ref())
-            .any(|commands| commands.by_name.contains_key(name.key()))
-    };
-    let view = View {
-        standard_commands: NodeCommandName::STANDARD.into_iter().filter(is_supported).collect(),
-        nodes: config.node_names(),
-        groups: cluster.groups(),
-        commands: config.commands.custom_names(),
-        failpoints: known.map(FailpointCommands::all).unwrap_or_default(),
-        ..View::default()
-    };
-    let journal = directory.nemesis_journal();
-    let nemesis: Box<dyn FaultLink> = match deployment.testbed.injectors() {
-        Injectors::Local(testbed) => {
-            let setup = NemesisSetup {
-                run_tag: deployment.run_tag.clone(),
-                journal,
-                testbed: testbed.clone(),
-            };
-            Box::new(
-                NemesisProcess::start(&setup, &directory.nemesis_setup(), &directory.nemesis_log())
-                    .context("cannot start the nemesis process")?,
-            )
-        }
-        Injectors::Agents(machines) => Box::new(machines.agents(&deployment.run_tag)?),
-        Injectors::None => return Ok(None),
-    };
-    nemesis.request(Request::SetDaemons { daemons }).context("cannot configure the nemesis")?;
-    let update_view = Arc::new(move |fault: &Fault, view: &mut View| {
-        view.leaders = cluster.primaries();
-        if let Fault::Partition(_) = fault {
-            view.used_links = cluster.used_links();
-        }
-    });
-    let file = directory.schedule();
-    let seed = config.seed.fork("nemesis");
-    let clock = Arc::new(clock);
-    let cluster = Arc::clone(&deployment.cluster);
-    let points = IoPoints::new(
+    configure(&*nemesis, &cluster, &config.commands, &deployment.networks)?;
+    let look = look_at(&cluster, &config.commands);
+    let io_points = IoPoints::new(
         config,
         Box::new(move |family, node| {
             if family == Family::Message { cluster.messages(node) } else { cluster.io_points(node) }
         }),
     );
-    let mut driver = FaultDriver::new(nemesis, schedule, &file, view, update_view, clock, seed)?;
-    driver.aims_at_live_nodes = config.faults.0.is_empty();
-    driver.io_points = Some(Arc::new(points));
-    Ok(Some(driver))
+    let parts = DriverParts {
+        nemesis,
+        schedule,
+        schedule_file: &directory.schedule(),
+        history,
+        clock: Arc::new(clock),
+        seed: config.seed.fork("nemesis"),
+        look,
+        aims_at_live_nodes: config.faults.0.is_empty(),
+        io_points: Some(io_points),
+        user_faults: Some(user_faults),
+    };
+    FaultDriver::new(parts).map(Some)
+}
+
+/// Starts a nemesis for `labrys system check`, which keeps its files in `directory` and needs no
+/// history.
+pub(crate) fn start_nemesis_of_check(
+    testbed: &dyn Testbed,
+    cluster: &Arc<Cluster>,
+    directory: &Path,
+) -> Result<FaultDriver> {
+    let directory = RunDirectory::in_empty(directory.to_owned())?;
+    let nemesis = connect(testbed, &"check".parse()?, &directory)?;
+    let nemesis = nemesis.context("this testbed cannot inject faults")?;
+    let commands = UserCommands::default();
+    configure(&*nemesis, cluster, &commands, &[])?;
+    let clock: Arc<dyn Clock> = Arc::new(MonotonicClock::start());
+    FaultDriver::new(DriverParts {
+        nemesis,
+        schedule: &Schedule::default(),
+        schedule_file: &directory.schedule(),
+        history: Arc::new(MemorySink::new(Arc::clone(&clock))),
+        clock,
+        seed: Seed(1),
+        look: look_at(cluster, &commands),
+        aims_at_live_nodes: false,
+        io_points: None,
+        user_faults: None,
+    })
+}
+
+/// Returns the link to what applies the testbed's faults, if anything does.
+fn connect(
+    testbed: &dyn Testbed,
+    run_tag: &RunTag,
+    directory: &RunDirectory,
+) -> Result<Option<Box<dyn FaultLink>>> {
+    Ok(match testbed.injectors() {
+        Injectors::Local(testbed) => {
+            let setup = NemesisSetup {
+                run_tag: run_tag.clone(),
+                journal: directory.nemesis_journal(),
+                testbed: testbed.clone(),
+            };
+            let process =
+                NemesisProcess::start(&setup, &directory.nemesis_setup(), &directory.nemesis_log());
+            Some(Box::new(process.context("cannot start the nemesis process")?))
+        }
+        Injectors::Agents(machines) => Some(Box::new(machines.agents(run_tag)?)),
+        Injectors::None => None,
+    })
+}
+
+/// Tells the nemesis how to start each node, and which commands it has.
+fn configure(
+    nemesis: &dyn FaultLink,
+    cluster: &Cluster,
+    commands: &UserCommands,
+    networks: &[SharedNetwork],
+) -> Result<()> {
+    let daemon_of = |(node, name)| {
+        let mut daemon = cluster.daemon_spec(node);
+        daemon.network = networks.get(node).cloned().map(Box::new);
+        (name, cluster.with_commands(node, daemon, commands))
+    };
+    let daemons = cluster.node_names().into_iter().enumerate().map(daemon_of).collect();
+    nemesis.request(Request::SetDaemons { daemons }).context("cannot configure the nemesis")?;
+    Ok(())
+}
+
+/// Returns the function that tells the driver what a fault can choose from.
+fn look_at(cluster: &Arc<Cluster>, commands: &UserCommands) -> Look {
+    let names = cluster.node_names();
+    let described: Vec<_> =
+        (0..names.len()).filter_map(|node| cluster.daemon_spec(node).commands).collect();
+    let is_defined = |name: &NodeCommandName| {
+        commands.0.contains_key(name.key())
+            || described.iter().any(|commands| commands.by_name.contains_key(name.key()))
+    };
+    let failpoints = described.iter().find_map(|commands| commands.failpoints.as_deref());
+    let fixed = View {
+        standard_commands: NodeCommandName::STANDARD.into_iter().filter(is_defined).collect(),
+        groups: cluster.groups(),
+        commands: commands.custom_names(),
+        failpoints: failpoints.map(FailpointCommands::all).unwrap_or_default(),
+        ..View::default()
+    };
+    let cluster = Arc::clone(cluster);
+    Box::new(move |fault: &Fault| {
+        let present = cluster.present(0..names.len()).into_iter();
+        let mut view = View {
+            nodes: present.map(|node| names[node].clone()).collect(),
+            leaders: cluster.primaries(),
+            ..fixed.clone()
+        };
+        if let Fault::Partition(_) = fault {
+            view.used_links = cluster.used_links();
+        }
+        view
+    })
 }

@@ -1,4 +1,5 @@
-//! [`Awaited`]: decides whether the event or the condition of a [`Trigger`] has come.
+//! [`Awaited`]: decides whether the event or the condition of a [`Trigger`] has come. The faults of
+//! a schedule and the waits of a user's program both use it.
 
 use std::collections::BTreeSet;
 
@@ -32,6 +33,11 @@ impl Awaited {
         Awaited { trigger, since: None }
     }
 
+    /// Counts events from the given state on.
+    pub fn since(trigger: Trigger, since: (Happened, ClusterSignals)) -> Awaited {
+        Awaited { trigger, since: Some(since) }
+    }
+
     /// Checks whether the trigger has fired. The error says how far things are.
     pub fn check(&mut self, now: &Happened, signals: &ClusterSignals) -> Readiness {
         let (before, then) = &*self.since.get_or_insert_with(|| (now.clone(), signals.clone()));
@@ -58,11 +64,16 @@ impl Awaited {
             TriggerEvent::State(name) => has_recurred(name),
             // Where there are terms, compare those: a leader may only have been unreachable.
             TriggerEvent::NewLeader => require(
-                signals.newest_term_led > then.newest_term_led,
+                signals.newest_term_led > then.newest_term_led
+                    || signals.changes_of_primary > then.changes_of_primary,
                 "no other node has begun to lead",
             ),
             TriggerEvent::OperationsFailed(count) => at_least(*count, not_ok),
+            TriggerEvent::OperationsSucceeded(count) => at_least(*count, completed - not_ok),
             TriggerEvent::OperationsCompleted(count) => at_least(*count, completed),
+            TriggerEvent::FaultsUndone(count) => {
+                at_least(*count, (now.undone.len() - before.undone.len()) as u64)
+            }
             TriggerEvent::FaultApplied(id) => require(now.applied.contains(id), "it has not begun"),
             TriggerEvent::FaultUndone(id) => require(now.undone.contains(id), "it has not ended"),
         }

@@ -26,8 +26,8 @@
 //!
 //! A worker backs off while its node is dead or overloaded; see `backoff`.
 //!
-//! The nemesis is also a worker, with a [`NemesisDriver`] instead of a client. Its operations are
-//! recorded as pairs of `info` events. If it panics or hangs, the run fails, because the active
+//! The nemesis is also a worker, with a [`NemesisDriver`] instead of a client. The driver
+//! records its operations itself. If it panics or hangs, the run fails, because the active
 //! faults are no longer known.
 
 mod backoff;

@@ -20,8 +20,8 @@ const OPERATION_TIMEOUT: Duration = Duration::from_secs(360);
 /// `tokio::task::spawn_blocking`.
 #[async_trait]
 pub trait NemesisDriver: Send + Sync {
-    /// Executes `op`. Returns the value and the error, if any, for the history.
-    async fn invoke(&self, op: &Op) -> (Value, Option<Value>);
+    /// Executes `op`, records it in the history, and returns its last event. An error ends the run.
+    async fn invoke(&self, op: &Op) -> Result<Event>;
 
     /// Returns how many operations it can execute at a time, which is the number of nemesis
     /// threads.
@@ -36,8 +36,8 @@ pub struct NoNemesis;
 
 #[async_trait]
 impl NemesisDriver for NoNemesis {
-    async fn invoke(&self, op: &Op) -> (Value, Option<Value>) {
-        (op.value.clone(), Some(Value::keyword("no-nemesis")))
+    async fn invoke(&self, _: &Op) -> Result<Event> {
+        bail!("this run has no nemesis")
     }
 }
 
@@ -57,15 +57,10 @@ pub(super) async fn work(
 /// Executes an operation and returns its final event. A timeout or a panic ends the run, because
 /// the driver is then in an unknown state.
 async fn perform(context: &WorkerContext, op: &Op) -> Result<Event> {
-    let record = |value: Value, error: Option<Value>| {
-        let draft = Draft::new(Process::nemesis(), EventKind::Info, op.f.clone(), value);
-        context.components.sink.record(draft.with_key(op.key.clone()).with_error(error))
-    };
-    record(op.value.clone(), None)?;
     let performed =
         tokio::time::timeout(OPERATION_TIMEOUT, catch(context.components.nemesis.invoke(op))).await;
     let (error, reason) = match performed {
-        Ok(Ok((value, error))) => return Ok(record(value, error)?),
+        Ok(Ok(event)) => return event,
         Ok(Err(message)) => {
             let reason = format!("it panicked: {message}");
             (Value::vector(vec![Value::keyword("nemesis-panicked"), Value::from(message)]), reason)
@@ -75,6 +70,7 @@ async fn perform(context: &WorkerContext, op: &Op) -> Result<Event> {
             format!("it timed out after {} s", OPERATION_TIMEOUT.as_secs()),
         ),
     };
-    record(op.value.clone(), Some(error))?;
+    let draft = Draft::new(Process::nemesis(), EventKind::Info, op.f.clone(), op.value.clone());
+    context.components.sink.record(draft.with_error(Some(error)))?;
     bail!("the nemesis failed: {reason}")
 }

@@ -482,27 +482,20 @@ struct FakeNemesis;
 
 #[async_trait]
 impl NemesisDriver for FakeNemesis {
-    async fn invoke(&self, op: &Op) -> (Value, Option<Value>) {
+    async fn invoke(&self, op: &Op) -> Result<Event> {
         match &*op.f {
             "panic" => panic!("injected panic"),
             "hang" => std::future::pending().await,
-            "refuse" => (op.value.clone(), Some(Value::keyword("refused"))),
-            _ => (Value::from("n1 | n2"), None),
+            _ => bail!("the history cannot be written"),
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn nemesis_operations_are_pairs_of_info_events() {
-    let ops = ["partition", "refuse", "partition"].map(op);
+async fn an_error_of_the_nemesis_ends_the_run() {
     let fixture = Fixture { nemesis: Arc::new(FakeNemesis), ..Fixture::new(2, NoOp) };
-    let result = fixture.run(any(vec![nemesis(from_iter(ops)).boxed(), reads(10)])).await;
-    assert_eq!(result.count(EventKind::Ok), 10);
-    let of_nemesis: Vec<Event> =
-        result.events.into_iter().filter(|event| event.process == Process::nemesis()).collect();
-    let errors = ["", "", "", ":refused", "", ""];
-    assert_eq!(shape(&of_nemesis), errors.map(|error| line("nemesis", "info", error)));
-    assert_eq!(of_nemesis[1].value, Value::from("n1 | n2"));
+    let result = fixture.run(nemesis(from_iter([op("partition")]))).await;
+    assert_eq!(result.end.expect_err("it fails").to_string(), "the history cannot be written");
 }
 
 #[tokio::test(start_paused = true)]
@@ -513,7 +506,7 @@ async fn a_nemesis_panic_or_hang_is_recorded_and_fails_the_run() {
     ] {
         let fixture = Fixture { nemesis: Arc::new(FakeNemesis), ..Fixture::new(2, NoOp) };
         let result = fixture.run(nemesis(from_iter([op(f), op("partition")]))).await;
-        let expected = [line("nemesis", "info", ""), line("nemesis", "info", error)];
+        let expected = [line("nemesis", "info", error)];
         assert_eq!(
             shape(&result.events),
             expected,

@@ -23,6 +23,7 @@ use tokio::task::JoinHandle;
 
 use super::fail_fast::{OnlineCheckerFn, await_violation};
 use super::hosts::HostWatch;
+use crate::control::{Control, ControlSocket, OwnFaults};
 use crate::deployment::Deployment;
 use crate::faults::{
     Action, FaultDriver, OutageBudget, PlannedFaults, SkippedFaults, kept_faults, start_nemesis,
@@ -78,6 +79,8 @@ pub(super) struct ActiveRun<'a> {
     /// The task that records observations, and the token that stops it.
     observer: Option<(JoinHandle<Result<()>>, Stop)>,
     pub faults: Option<FaultDriver>,
+    control: Arc<Control>,
+    own_faults: Arc<OwnFaults>,
     commands: Option<Arc<dyn Suite>>,
     hosts: Option<Arc<HostWatch>>,
     /// The replicas' digests before the first operation.
@@ -119,7 +122,16 @@ impl<'a> ActiveRun<'a> {
             HostWatch::start(deployment.testbed.machines(), recorder.clone(), stop.clone())
         });
         commands.iter().try_for_each(|commands| commands.record_in(&recorder))?;
-        let faults = start_nemesis(config, directory, deployment, schedule, clock)?;
+        let control = Arc::new(Control::new(config, cluster, stop));
+        let own_faults = Arc::new(OwnFaults::new(Arc::clone(&control), directory.faults_log()));
+        let history = (recorder.clone() as Arc<dyn EventSink>, clock);
+        let faults =
+            start_nemesis(config, directory, deployment, schedule, history, own_faults.clone())?;
+        if let Some(driver) = &faults
+            && !config.own_faults.0.is_empty()
+        {
+            tokio::task::block_in_place(|| own_faults.load(driver))?;
+        }
         let driver: Arc<dyn NemesisDriver> = match &faults {
             Some(driver) => Arc::new(driver.clone()),
             None => Arc::new(NoNemesis),
@@ -163,9 +175,7 @@ impl<'a> ActiveRun<'a> {
             .closing_at(plan.closing_ms)
             .after_answers(answers_before_faults(config))
             .waiting_for_points(Box::new(move |fault| disks.has_fired(fault)))
-            .with_due_times(
-                faults.as_ref().map(|driver| driver.due_times.clone()).unwrap_or_default(),
-            )
+            .with_due_times(faults.as_ref().map(|driver| driver.due_times()).unwrap_or_default())
             .within(OutageBudget::of(config))
             .with_kept_faults(config.capabilities().has_virtual_time.then_some(kept_faults));
         let generator = match workload {
@@ -177,10 +187,12 @@ impl<'a> ActiveRun<'a> {
             Source::Program(_) | Source::None => generator,
         };
         let skipped_faults = steps.skipped_faults();
+        let interpreter = Interpreter::new(&interpreter_config, components);
+        control.counters.get_or_init(|| interpreter.counters());
         Ok(ActiveRun {
             test,
             recorder,
-            interpreter: Interpreter::new(&interpreter_config, components),
+            interpreter,
             generator: after(setup, any(vec![generator, steps.boxed()]).boxed()),
             session,
             skipped_faults,
@@ -189,6 +201,8 @@ impl<'a> ActiveRun<'a> {
             final_generator,
             observer: Some((observer, end)),
             faults,
+            control,
+            own_faults,
             commands,
             hosts,
             first_digests,
@@ -238,22 +252,28 @@ impl<'a> ActiveRun<'a> {
 
     async fn run_clients(&mut self) -> Result<()> {
         let Test { config, plan, stop, .. } = self.test;
+        let socket = match &self.faults {
+            Some(driver) if config.has_own_test() => {
+                Some(ControlSocket::open(Arc::clone(&self.control), driver.clone())?)
+            }
+            Some(_) | None => None,
+        };
+        // The workload and the planned faults of a user's test last as long as that does.
+        let end_of_test = Stop::new();
         let driven = async {
             let Some(commands) = &self.commands else { return Ok(None) };
             if config.sweep == Sweep::OFF {
-                stop.unless_requested(Arc::clone(commands).drive()).await
+                let driven = stop.unless_requested(Arc::clone(commands).drive(socket)).await;
+                end_of_test.request();
+                driven
             } else if let Some(nemesis) = &self.faults {
-                stop.unless_requested(commands.sweep(
-                    &plan.schedule.faults,
-                    nemesis,
-                    &*self.recorder,
-                ))
-                .await
+                stop.unless_requested(commands.sweep(&plan.schedule.faults, nemesis)).await
             } else {
                 Ok(None)
             }
         };
-        tokio::try_join!(self.interpreter.run(&mut self.generator, stop), driven)?;
+        let end = if config.has_own_test() { &end_of_test } else { stop };
+        tokio::try_join!(self.interpreter.run(&mut self.generator, end), driven)?;
         ensure_healthy(self.session.as_ref())?;
         self.faults.as_ref().and_then(FaultDriver::failure).map_or(Ok(()), Err)
     }
@@ -279,15 +299,40 @@ impl<'a> ActiveRun<'a> {
     }
 
     /// Returns a warning for each fault that could not be undone on time.
-    pub fn undo_errors(&self) -> Vec<String> {
-        self.faults.iter().flat_map(FaultDriver::undo_errors).collect()
+    pub fn late_ends(&self) -> Vec<String> {
+        self.faults.iter().flat_map(FaultDriver::late_ends).collect()
+    }
+
+    /// Ends the user's faults that are still active, with retries.
+    pub fn end_user_faults(&self) -> Result<()> {
+        let Some(faults) = &self.faults else { return Ok(()) };
+        let within = self.test.config.recovery_timeout();
+        tokio::task::block_in_place(|| faults.end_user_faults(within))
+    }
+
+    /// Returns whether one of the user's faults has failed, or will never end.
+    pub fn has_broken_fault(&self) -> bool {
+        self.own_faults.is_broken()
+    }
+
+    /// Records and returns the error of a user's fault, if there is one.
+    pub fn record_error_of_own_fault(&self) -> Result<Option<anyhow::Error>> {
+        let Some(error) = self.own_faults.error() else { return Ok(None) };
+        let reason = labrys_sanitize::secrets::mask(&format!("{error:#}"));
+        let doubt = Validity::Unknown(UnknownKind::Disturbed);
+        self.record(Observation::check_result("own-faults", doubt, &reason))?;
+        if self.has_broken_fault() {
+            self.record(Observation::FinalPhaseAbandoned(reason.clone()))?;
+            self.record(Observation::StoppedEarly { what: reason })?;
+        }
+        Ok(Some(error))
     }
 
     /// Undoes all active faults.
     pub fn heal(&self) -> Result<Readiness> {
         let Some(faults) = &self.faults else { return Ok(Ok(())) };
         let within = self.test.config.recovery_timeout();
-        tokio::task::block_in_place(|| faults.heal(&*self.recorder, within))
+        tokio::task::block_in_place(|| faults.heal(within))
     }
 
     /// Undoes the faults and waits for recovery. Returns whether the system recovered, how long the

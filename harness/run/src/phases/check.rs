@@ -53,8 +53,7 @@ pub fn check_later(
     let system = system
         .unpacked(&directory.system())
         .with_context(|| directory.system().display().to_string())?;
-    let Model { name, checkers } =
-        Model::load(&config.checked_by().replace("{system}", &system.directory.to_string_lossy()))?;
+    let Model { name, checkers } = Model::load(&system.locate(config.checked_by()))?;
     let outcome =
         conclude(&TestConfig { model: name, ..config.clone() }, &checkers, directory, recorded)?;
     if outcome.verdict.validity == Validity::Valid {

@@ -37,7 +37,7 @@ use labrys_config::run_directory::RunDirectory;
 use labrys_config::{ClockControl, NO_SYSTEM, TestConfig};
 
 use crate::deployment::{Deployment, blame_lost_host, only_steps_wall_clocks};
-use crate::faults::{FaultDriver, announce, planned, unplanned_faults};
+use crate::faults::{FaultDriver, announce, planned, possible_faults, unplanned_faults};
 use crate::interpreter::{Counters, Stop};
 use crate::progress::{Phase, Progress};
 use crate::suite::FindSuite;
@@ -134,18 +134,19 @@ async fn run_unmasked(
     tracing::info!("{}", Phase::SettingUp);
     let unpacked = system.unpacked(&directory.system());
     let system = &unpacked.with_context(|| directory.system().display().to_string())?;
-    let located = |name: &str| name.replace("{system}", &system.directory.to_string_lossy());
-    let mut workload = tokio::task::block_in_place(|| Source::load(&located(&config.workload)))?;
+    let mut workload =
+        tokio::task::block_in_place(|| Source::load(&system.locate(&config.workload)))?;
     let Model { name, checkers } =
-        tokio::task::block_in_place(|| Model::load(&located(config.checked_by())))?;
+        tokio::task::block_in_place(|| Model::load(&system.locate(config.checked_by())))?;
     // A workload's file may name a built-in model.
     let config = &TestConfig {
-        model: if config.has_command() { config.model.clone() } else { name },
+        model: if config.model_is_for_commands() { config.model.clone() } else { name },
         ..config.clone()
     };
     let plan = planned(config)?;
+    let possible = possible_faults(config, &plan.schedule)?;
     let mut deployment = tokio::task::block_in_place(|| {
-        Deployment::build(config, system, &workload, &plan.schedule, namespaces.as_ref(), directory)
+        Deployment::build(config, system, &workload, &possible, namespaces.as_ref(), directory)
     })?;
     if config.capabilities().is_local && !config.is_standalone_command() {
         deployment.cluster.open_logs().context("creating the logs of the nodes")?;
@@ -374,8 +375,9 @@ async fn record(
         active.record(Observation::RetriedWrites(count))?;
     }
 
-    warnings.extend(active.undo_errors());
-    let nemesis_error = if has_violation {
+    warnings.extend(active.late_ends());
+    // After an error in a user's fault, the cluster is in a state that nobody intended.
+    let nemesis_error = if has_violation || active.has_broken_fault() {
         active.heal().err()
     } else {
         run_final_phases(active, test, &mut warnings).await?
@@ -400,9 +402,10 @@ async fn record(
             &reason,
         ))?;
     }
+    let own_error = active.record_error_of_own_fault()?;
     active.close().await?;
 
-    Ok(Recorded { stopped_early, warnings, error: nemesis_error.map(Into::into) })
+    Ok(Recorded { stopped_early, warnings, error: own_error.or(nemesis_error).map(Into::into) })
 }
 
 /// Waits for the recovery, and reads the final state. Returns the nemesis's error, if any.
@@ -413,6 +416,10 @@ async fn run_final_phases(
 ) -> Result<Option<anyhow::Error>> {
     let Test { config, cluster, stop, .. } = test;
     test.enter(Phase::Recovering);
+    active.end_user_faults()?;
+    if active.has_broken_fault() {
+        return Ok(active.heal().err());
+    }
     let (has_recovered, nemesis_error) = active.recover().await?;
     test.enter(Phase::FinalReads);
     let serves = active.run_again(has_recovered).await?;

@@ -25,7 +25,7 @@ pub(super) async fn record(test: Test<'_>) -> Result<Recorded> {
     commands.record_in(&recorder)?;
     recorder.record(announce(config, test.plan, Vec::new(), Duration::ZERO)?.draft())?;
     if may_go_on == Some(true) {
-        stop.unless_requested(Arc::clone(&commands).drive()).await?;
+        stop.unless_requested(Arc::clone(&commands).drive(None)).await?;
         recorder.record(Observation::recovery(0, None).draft())?;
         recorder.record(Observation::FinalReads { is_custom: false }.draft())?;
         stop.unless_requested(commands.finish()).await?;

@@ -4,12 +4,14 @@ mod attached;
 mod sources;
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use labrys_catalog::embedded::DESCRIPTION;
 use labrys_catalog::load::{find, for_workload, is_built_in};
 use labrys_catalog::system::System;
 use labrys_config::{
-    Concurrency, ConfigError, NO_SYSTEM, NO_WORKLOAD, TestConfig, TestOptions, invalid,
+    Concurrency, ConfigError, InboundCut, NO_SYSTEM, NO_WORKLOAD, Sweep, TestConfig, TestOptions,
+    invalid,
 };
 use labrys_seed::Seed;
 use labrys_simulator::places::real_path;
@@ -50,7 +52,7 @@ pub fn resolve(
     let names = if config.has_machines() {
         config.node_names()
     } else {
-        system.description.node_names(config.nodes)
+        system.description.node_names(config.all_nodes())
     };
     let config = TestConfig { groups: system.description.groups(&names), ..config };
     let config = system.with_supported_faults(config)?;
@@ -77,7 +79,11 @@ pub fn can_sweep(options: &TestOptions, system: &System) -> bool {
         [word] => !Path::new(word).is_dir() && (!word.starts_with('/') || Path::new(word).exists()),
         [_, ..] => true,
     };
-    is_plain && options.capabilities().sees_messages && !system.description.roles.is_empty()
+    let is_own_test = options.own_test.as_ref().is_some_and(|name| !name.is_empty());
+    is_plain
+        && !is_own_test
+        && options.capabilities().sees_messages
+        && !system.description.roles.is_empty()
 }
 
 /// Returns the system of a run, with the defaults that follow from its name and from a command.
@@ -102,7 +108,9 @@ fn system_for(options: &mut TestOptions) -> Result<System, ConfigError> {
     let defaults = &mut system.description.defaults;
     defaults.name = defaults.name.take().or(name.map(str::to_owned));
     let runs_default_command = has_command(defaults) && options.workload.is_none();
-    if has_command(options) || runs_default_command {
+    if options.own_test.as_ref().is_some_and(|name| !name.is_empty()) {
+        *defaults = defaults_of_test(options, defaults.clone());
+    } else if has_command(options) || runs_default_command {
         let plain = TestConfig::defaults();
         // Use a low rate, because starting a program costs far more than an operation. The options
         // about keys do not apply to commands, so keep them from being randomized.
@@ -128,6 +136,38 @@ fn system_for(options: &mut TestOptions) -> Result<System, ConfigError> {
         defaults.sweep = None;
     }
     Ok(system)
+}
+
+/// Returns the defaults of a test that drives the cluster itself. It has no faults and no clients
+/// that it does not ask for, whatever the `described` defaults of campaigns are.
+fn defaults_of_test(options: &TestOptions, described: TestOptions) -> TestOptions {
+    /// Far more than a test with a few waits needs, yet a hung one ends before most CI jobs do.
+    const TIME_LIMIT: Duration = Duration::from_secs(300);
+    let has_workload = options.workload.as_ref().is_some_and(|name| name != NO_WORKLOAD);
+    let overriding = TestOptions {
+        workload: Some(NO_WORKLOAD.to_owned()),
+        nemesis: Some(vec!["none".to_owned()]),
+        time_limit: Some(TIME_LIMIT),
+        inbound_cut: Some(InboundCut::None),
+        sweep: Some(Sweep::OFF),
+        ..TestOptions::default()
+    };
+    let kept = TestOptions {
+        command: None,
+        finally: None,
+        faults: None,
+        require_effect: None,
+        model: if has_workload { described.model.clone() } else { None },
+        ..described
+    };
+    // Many tests run at a time, and most of them are short.
+    let modest = TestOptions {
+        nodes: Some(3),
+        rate: Some(100.0),
+        nemesis_interval: Some(Duration::from_secs(2)),
+        ..TestOptions::default()
+    };
+    overriding.or(kept).or(modest)
 }
 
 #[cfg(test)]

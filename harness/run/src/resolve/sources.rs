@@ -76,7 +76,12 @@ pub(super) fn with_defaults(
     let has_own_kinds = chosen.nemesis.is_some() || !chosen.capabilities().starts_nodes;
     let has_own_rate = chosen.rate.is_some();
     let described = of_description(&chosen, system)?;
-    let mut options = chosen.or(described);
+    let of_system = TestOptions {
+        commands: Some(system.description.own_commands()),
+        own_faults: Some(system.description.own_faults.clone()),
+        ..TestOptions::default()
+    };
+    let mut options = chosen.or(described).or(of_system);
     default_sweep(&mut options, system)?;
     system.description.register_secrets(&options)?;
     if options.swarm == Some(true) {
@@ -159,8 +164,8 @@ fn implied_by(options: &TestOptions, system: &System) -> TestOptions {
     // others.
     let has_own_clock = description.clock_arguments.is_some();
     let is_local = options.capabilities().has_namespaces;
-    let mut kinds = options.nemesis.iter().flatten();
-    let has_clock_faults = kinds.any(|name| FaultKind::name_in(name).starts_with("clock"))
+    let mut kinds = named_or_needed_kinds(options);
+    let has_clock_faults = kinds.any(|kind| kind.family() == Some(Family::Clock))
         || options.faults.as_ref().is_some_and(|faults| faults.families().contains(&Family::Clock));
     let workload = match (&options.workload, description.workloads.first()) {
         (Some(workload), _) => workload.clone(),
@@ -177,6 +182,21 @@ fn implied_by(options: &TestOptions, system: &System) -> TestOptions {
         workload: Some(workload),
         ..TestOptions::default()
     }
+}
+
+/// Returns those kinds of ours that `options` name, or that the user's programs in them need.
+fn named_or_needed_kinds(options: &TestOptions) -> impl Iterator<Item = FaultKind> {
+    let named = options.nemesis.iter().chain(&options.needs).flatten();
+    let named: Vec<&str> = named.map(|entry| FaultKind::name_in(entry)).collect();
+    let listed = options.faults.iter().flat_map(|faults| &faults.0);
+    let used: Vec<&str> =
+        listed.map(|timed| timed.fault.kind_name()).chain(named.clone()).collect();
+    let own =
+        options.own_faults.iter().flat_map(|faults| &faults.0).filter(move |(name, fault)| {
+            used.contains(&name.as_str()) || (fault.by_default && used.contains(&"all"))
+        });
+    let needed = own.flat_map(|(_, fault)| fault.needs.iter().flatten()).map(String::as_str);
+    named.into_iter().chain(needed).filter_map(|name| name.parse().ok())
 }
 
 /// Returns the default of `--require-effect` for the user's `--nemesis`: every kind, except those

@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Seek as _, Write as _};
 use std::os::fd::AsFd as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
@@ -50,10 +50,10 @@ enum Reply<T> {
     Done(Result<T, Error>),
 }
 
-/// Starts `program command`, which calls [`serve`], and returns its result. At `deadline`, the
+/// Starts the program `child` with `command`, which calls [`serve`], and returns its result. At `deadline`, the
 /// child is interrupted.
 pub(crate) fn call<T: DeserializeOwned>(
-    program: &Path,
+    mut child: Command,
     command: &str,
     request: &impl Serialize,
     deadline: Option<Instant>,
@@ -62,7 +62,7 @@ pub(crate) fn call<T: DeserializeOwned>(
     // An argument could hold only 128 KiB, and a named file would outlive a kill.
     let mut input = tempfile::tempfile().context("creating a temporary file")?;
     input.write_all(&serde_json::to_vec(request)?).context("writing a temporary file")?;
-    let mut child = Command::new(program);
+    let program = PathBuf::from(child.get_program());
     // Only the user's own command reports to GitHub.
     child.arg(command).envs(secrets::environment()).env_remove("GITHUB_ACTIONS").stdin(input);
     let (result, status) = crate::signals::run_child(&mut child, deadline, |out| {
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn a_child_that_exits_without_a_result_is_an_error() {
-        let error = call::<()>(Path::new("true"), "run", &(), None, &|_| ()).unwrap_err();
+        let error = call::<()>(Command::new("true"), "run", &(), None, &|_| ()).unwrap_err();
         assert_eq!(ErrorKind::of(&error), ErrorKind::Environment);
         assert!(error.to_string().contains("without a result"), "{error}");
     }

@@ -12,6 +12,7 @@ mod visibility;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::{Instant, SystemTime};
 
 use anyhow::{Context, Result};
@@ -42,12 +43,14 @@ pub struct Runner {
     pub results: Vec<PathBuf>,
     /// Added to the [`known`](RunRequest::known) violations of each request.
     pub known: BTreeSet<String>,
+    /// Further variables in the environment of each run's process.
+    pub variables: Vec<(&'static str, PathBuf)>,
 }
 
 impl Runner {
     /// Returns a runner that adds nothing to its requests.
     pub fn new(program: PathBuf) -> Runner {
-        Runner { program, results: Vec::new(), known: BTreeSet::new() }
+        Runner { program, results: Vec::new(), known: BTreeSet::new(), variables: Vec::new() }
     }
 
     /// Performs exactly one run, which writes a run directory, and interrupts it at `deadline`.
@@ -69,7 +72,9 @@ impl Runner {
         let mut resolved = RunRequest { options, ..request.clone() };
         resolved.known.extend(self.known.iter().cloned());
         resolved.results.extend_from_slice(&self.results);
-        child::call(&self.program, COMMAND, &resolved, deadline, listener)
+        let mut program = Command::new(&self.program);
+        program.envs(self.variables.iter().cloned());
+        child::call(program, COMMAND, &resolved, deadline, listener)
     }
 }
 
@@ -167,7 +172,10 @@ fn report(
     directory: &RunDirectory,
 ) -> Result<RunResult> {
     let run = RecordedRun::read(config, directory)?;
-    if request.experiment().is_none() {
+    // The library of a test removes its valid runs.
+    let is_discarded =
+        config.has_own_test() && request.is_one_of_many && run.verdict.validity == Validity::Valid;
+    if request.experiment().is_none() && !is_discarded {
         unless_invalid(
             run.verdict.validity,
             run.write_report().context("the run has no report"),

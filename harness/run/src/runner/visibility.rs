@@ -16,7 +16,8 @@ pub(super) fn programs(system: &System) -> Vec<PathBuf> {
 pub(super) fn named(here: &Path, config: &TestConfig, system: &System) -> Vec<PathBuf> {
     let files = programs(system)
         .into_iter()
-        .chain([&config.workload, &config.model].map(|file| here.join(file)));
+        .chain([&config.workload, &config.model].map(|file| here.join(file)))
+        .chain(config.own_faults.0.values().map(|fault| here.join(&fault.file)));
     let mut visible: Vec<_> = files.filter_map(|file| Some(file.parent()?.to_owned())).collect();
     let words = config.command.iter().map(String::as_str).chain(config.finally.split_whitespace());
     let named = words.map(|word| here.join(word)).filter(|path| path.exists());

@@ -290,7 +290,9 @@ impl<'a> Swarm<'a> {
     /// Returns the cluster size: one node per machine if there is an inventory.
     fn nodes(&self) -> usize {
         let machines = self.given.hosts.as_ref().map(|hosts| hosts.machines.len());
-        let machines = machines.filter(|count| *count > 0);
+        let spares = self.given.spare_nodes.unwrap_or(0);
+        let machines =
+            machines.filter(|count| *count > 0).map(|count| count.saturating_sub(spares));
         self.given.nodes.or(machines).unwrap_or_else(|| self.pick("nodes", tables::NODES))
     }
 
@@ -467,12 +469,33 @@ impl<'a> Swarm<'a> {
                 kinds.push(name);
             }
         }
+        kinds.extend(self.own_kinds());
         if self.has_only_episodes() {
             kinds = self.episodes(nodes, &kinds, is_possible);
         } else {
             self.add_message_kinds(&mut kinds);
         }
         if kinds.is_empty() { vec!["none".to_owned()] } else { kinds }
+    }
+
+    /// Returns the user's own faults that belong in default runs, as far as this testbed and this
+    /// machine have what they need, and the commands of the description.
+    fn own_kinds(&self) -> Vec<String> {
+        let is_possible = |name: &String| {
+            // A malformed name is reported with the configuration.
+            let family = name.parse::<FaultKind>().ok().and_then(|kind| kind.family());
+            family.is_none_or(|family| {
+                self.given.capabilities().can_inject(family)
+                    && !self.machine.missing.contains(&family)
+            })
+        };
+        let faults = self.given.own_faults.iter().flat_map(|faults| &faults.0);
+        let faults = faults
+            .filter(|(_, fault)| fault.by_default && fault.needs.iter().flatten().all(is_possible));
+        faults
+            .map(|(name, _)| name.clone())
+            .chain(self.description.own_commands().0.into_keys())
+            .collect()
     }
 
     /// Picks the kinds that do not depend on the families which the description lists.

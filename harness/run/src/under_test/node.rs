@@ -128,11 +128,12 @@ pub(super) fn variables_of(
     options: &BTreeMap<String, String>,
 ) -> Vec<Variables> {
     let description = &system.description;
+    let founders = members.len() - settings.spare_nodes;
     let own = |(node, (host, directory)): (usize, &(Arc<dyn Host>, PathBuf))| {
         let mut variables = Variables::default();
         let member = &members[node];
         let group: Vec<usize> =
-            (0..members.len()).filter(|other| members[*other].group == member.group).collect();
+            (0..founders).filter(|other| members[*other].group == member.group).collect();
         let path = |path: &Path| path.to_string_lossy().into_owned();
         let has_image = member.description.image.is_some();
         let exec =
@@ -176,6 +177,10 @@ pub(super) fn variables_of(
         let mut variables = own.clone();
         for (name, list) in &description.lists {
             let is_listed = |other: usize| {
+                // A spare knows of the spares before it, which have probably been added.
+                if other >= founders && other > node {
+                    return false;
+                }
                 if list.only_others && other == node {
                     return false;
                 }
@@ -306,6 +311,7 @@ pub(super) fn daemon_spec(
         archived_files: ASSERTION_FILES
             .map(|file| (directory.join(file), directory.join(ASSERTIONS_ARCHIVE)))
             .into(),
+        is_absent: false,
         may_exit: description.restart != RestartPolicy::No,
         port: variables.fill("{port}").parse().ok().filter(|port| *port != 0),
         clock: settings.clock.as_ref().map(|clock| clock_mechanism(directory, clock)),

@@ -2,6 +2,7 @@
 //!
 //! All methods block, so [`super::Cluster`] calls them on a blocking thread.
 
+mod intents;
 mod long_logs;
 
 use std::collections::BTreeSet;
@@ -25,6 +26,7 @@ use labrys_simulator::control::{Request, request};
 use labrys_testbed::lifecycle::{self, DaemonExit, lines_of, read_if_present};
 use labrys_testbed::process::wait_for;
 
+pub use self::intents::{Excuse, Excused, Intents};
 pub(super) use self::long_logs::LongLogs;
 use super::Unhealthy;
 
@@ -42,6 +44,7 @@ pub struct NodeProcess {
     pub directory: PathBuf,
     /// The directory for the daemon's durable data.
     pub data_directory: PathBuf,
+    /// How the description starts it. See also [`Processes::spec`].
     pub spec: DaemonSpec,
     pub restart: RestartPolicy,
 }
@@ -56,6 +59,7 @@ pub struct Processes {
     /// When the harness began to stop the nodes.
     pub torn_down_at: OnceLock<SystemTime>,
     pub long_logs: LongLogs,
+    pub intents: Intents,
 }
 
 /// The most that is read of a file of assertions. An SDK writes a few lines for each assertion.
@@ -137,9 +141,11 @@ fn may_be_out_of_memory(exit: &DaemonExit) -> bool {
 }
 
 impl Processes {
+    /// Starts the daemon, unless the node is absent.
     pub fn start(&self, node: usize) -> Result<()> {
-        let NodeProcess { host, spec, .. } = &self.nodes[node];
-        host.start_daemon(spec)?;
+        if self.is_present(node) {
+            self.nodes[node].host.start_daemon(&self.spec(node))?;
+        }
         Ok(())
     }
 
@@ -207,6 +213,7 @@ impl Processes {
             exit.expected = exit.expected || self.ended_on_command(node, exit)?;
         }
         self.excuse_while_others_are_down(node, &mut exits);
+        self.apply_excuses(node, &mut exits);
         let is_unexplained_kill =
             |exit: &DaemonExit| !exit.expected && exit.killed_by == Some(nix::libc::SIGKILL);
         if exits.iter().any(is_unexplained_kill) {
@@ -306,8 +313,8 @@ impl Processes {
         Ok(lines_of(host.as_ref(), &memory_limits_file(&spec.directory))?)
     }
 
-    /// Restarts daemons that exited because of a disk fault, a memory limit or a failpoint. The
-    /// nemesis cannot always do this itself, because a daemon sometimes exits after the fault has
+    /// Restarts daemons that exited because of a disk fault, a memory limit, a failpoint or a
+    /// user's program. The nemesis cannot always do this itself, because a daemon sometimes exits after the fault has
     /// already been undone.
     pub fn restart_after_faults(&self) -> Result<()> {
         for node in 0..self.nodes.len() {
@@ -319,7 +326,9 @@ impl Processes {
                 continue;
             };
             let was_limited = limited.iter().any(|line| line.process == daemon);
-            if was_limited || self.matches_disk_exit(exit) || self.ended_on_command(node, exit)? {
+            let was_asked =
+                self.is_last_exit_excused(node, &exits) || self.ended_on_command(node, exit)?;
+            if was_limited || was_asked || self.matches_disk_exit(exit) {
                 self.start(node)?;
             }
         }
@@ -372,7 +381,8 @@ impl Processes {
     /// Fails if the daemon exited unexpectedly, since waiting for it would be pointless. A daemon
     /// that the nemesis killed does not count: it will be restarted.
     pub fn ensure_not_crashed(&self, node: usize) -> Result<()> {
-        let NodeProcess { host, spec, .. } = &self.nodes[node];
+        let host = &self.nodes[node].host;
+        let spec = self.spec(node);
         let Some(daemon) = host.daemon()? else { return Ok(()) };
         let exits = self.exits(node)?;
         let Some(exit) = exits.iter().find(|exit| exit.process == daemon && !exit.expected) else {
@@ -446,6 +456,7 @@ mod tests {
             exits,
             set_up_at: OnceLock::new(),
             torn_down_at: OnceLock::new(),
+            intents: Intents::default(),
             long_logs,
         }
     }

@@ -83,7 +83,7 @@ impl Processes {
     pub(super) fn follow_policy(&self, node: usize) -> Result<Readiness> {
         let process = &self.nodes[node];
         let is_set_up = self.set_up_at.get().is_some();
-        if process.restart == RestartPolicy::No {
+        if process.restart == RestartPolicy::No || !self.is_present(node) {
             return Ok(Ok(()));
         }
         let is_own =

@@ -31,12 +31,13 @@ pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()>
         return ensure_empty(cluster, within).await;
     }
     cluster.publish_host_names()?;
-    if cluster.system.description.is_local() {
+    if cluster.settings.remote_programs.is_empty() {
         cluster.shared_directory()?;
     }
     let mut jobs: Vec<_> = cluster.system.description.jobs.iter().collect();
     jobs.shared_sort_by_key(|(_, job)| job.order);
-    for (node, member) in cluster.members.iter().enumerate() {
+    let founders = cluster.members.len() - cluster.settings.spare_nodes;
+    for (node, member) in cluster.members.iter().enumerate().take(founders) {
         if node == 0 || cluster.members[node - 1].order < member.order {
             let due = jobs.extract_if(.., |(_, job)| job.order <= member.order).collect();
             run_jobs(cluster, node, due, within).await?;
@@ -59,7 +60,7 @@ pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()>
         cluster.form(within).await?;
     }
     if !jobs.is_empty() {
-        run_jobs(cluster, cluster.members.len(), jobs, within).await?;
+        run_jobs(cluster, founders, jobs, within).await?;
     }
     wait_until_ready(cluster, within).await?;
     wait_for_leaders(cluster, within).await?;

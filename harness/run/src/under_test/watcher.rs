@@ -71,6 +71,8 @@ struct GroupState {
     newest_term_led: AtomicU64,
     /// In a system without terms, the node that most recently became the leader.
     primary: Mutex<Option<usize>>,
+    /// How often that has changed from one node to another.
+    changes_of_primary: AtomicU64,
     /// The common index for digests, or 0 if there is none yet.
     compare_at: AtomicU64,
     compare_at_moved: Mutex<Instant>,
@@ -122,6 +124,7 @@ impl Watcher {
             nodes,
             newest_term_led: AtomicU64::new(0),
             primary: Mutex::default(),
+            changes_of_primary: AtomicU64::new(0),
             compare_at: AtomicU64::new(0),
             compare_at_moved: Mutex::new(Instant::now()),
         };
@@ -217,10 +220,12 @@ impl Watcher {
 
     pub(super) fn signals(&self) -> ClusterSignals {
         let now = Instant::now();
-        let terms =
-            self.shared.groups.iter().map(|group| group.newest_term_led.load(Ordering::Relaxed));
+        let sum = |count: fn(&GroupState) -> &AtomicU64| {
+            self.shared.groups.iter().map(|group| count(group).load(Ordering::Relaxed)).sum()
+        };
         ClusterSignals {
-            newest_term_led: terms.sum(),
+            newest_term_led: sum(|group| &group.newest_term_led),
+            changes_of_primary: sum(|group| &group.changes_of_primary),
             states: states::combined(&lock(&self.shared.tracked)),
             ..signals_among(&lock(&self.shared.views), &self.names, now)
         }
@@ -363,7 +368,11 @@ impl Watch {
         // which its `leads` command fails, and the two leaders of a split brain would be reported
         // over and over.
         let begins_to_lead = leads && term == 0 && !last.is_some_and(|last| last.leads);
-        if begins_to_lead && lock(&self.group().primary).replace(self.node) != Some(self.node) {
+        if begins_to_lead
+            && let former = lock(&self.group().primary).replace(self.node)
+            && former != Some(self.node)
+        {
+            self.group().changes_of_primary.fetch_add(former.is_some().into(), Ordering::Relaxed);
             seen.push(Observation::Primary { node: self.name.clone() });
         }
         if last.filter(|last| last.leads).map(|last| last.term) != now {

@@ -20,8 +20,8 @@ use labrys_config::run_directory::RunDirectory;
 use labrys_config::{NO_SYSTEM, Sweep, TestConfig, invalid};
 use labrys_faults::types::Scheduled;
 use labrys_history::Recorder;
+use labrys_run::control::ControlSocket;
 use labrys_run::faults::FaultDriver;
-use labrys_run::interpreter::EventSink;
 use labrys_run::suite::Suite;
 use labrys_run::under_test::{Cluster, CommandDirectory, Replies};
 use labrys_seed::Rng;
@@ -35,6 +35,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::executor::{Ended, Executor};
 use crate::judgement::{KEEP_THE_DATA, NO_REPLIES, NO_TESTS};
+use crate::own_test::OwnTest;
 use crate::shell;
 use crate::template::{Command, Kind, templates};
 
@@ -81,6 +82,9 @@ struct Commands {
 /// Finds the commands of a run whose cluster is up. If there are several templates, consecutive
 /// seeds take them in turn.
 pub fn find(config: &TestConfig, cluster: &Arc<Cluster>) -> Result<Arc<dyn Suite>> {
+    if config.has_own_test() {
+        return Ok(Arc::new(OwnTest::new(config, cluster)));
+    }
     let path = std::path::absolute(&config.command[0])
         .map_err(|_| invalid("command", "it is empty. Name a program"))?;
     let is_alone = config.system == NO_SYSTEM;
@@ -187,7 +191,7 @@ impl Suite for Commands {
         self.executor.record_in(recorder)
     }
 
-    async fn drive(self: Arc<Self>) -> Result<()> {
+    async fn drive(self: Arc<Self>, _: Option<ControlSocket>) -> Result<()> {
         let mut rng = self.rng("drivers");
         let deadline = Instant::now() + self.config.time_limit;
         let mut running = JoinSet::new();
@@ -259,13 +263,8 @@ impl Suite for Commands {
         )
     }
 
-    async fn sweep(
-        &self,
-        faults: &[Scheduled],
-        nemesis: &FaultDriver,
-        history: &dyn EventSink,
-    ) -> Result<()> {
-        self.try_in_turn(faults, nemesis, history).await
+    async fn sweep(&self, faults: &[Scheduled], nemesis: &FaultDriver) -> Result<()> {
+        self.try_in_turn(faults, nemesis).await
     }
 
     async fn finish(&self) -> Result<()> {

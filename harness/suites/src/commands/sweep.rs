@@ -10,7 +10,6 @@ use anyhow::Result;
 use labrys_config::{Sweep, invalid};
 use labrys_faults::types::Scheduled;
 use labrys_run::faults::{Action, FaultDriver};
-use labrys_run::interpreter::EventSink;
 use labrys_run::under_test::{Unhealthy, wait_until_recovered};
 use labrys_simulator::control::{Request, request};
 use tokio::time::{Instant, sleep};
@@ -51,11 +50,10 @@ impl Commands {
         &self,
         faults: &[Scheduled],
         nemesis: &FaultDriver,
-        history: &dyn EventSink,
     ) -> Result<()> {
         for (turn, (fault, point)) in faults.iter().zip(self.config.sweep.points()).enumerate() {
             self.awaits_check.store(true, Ordering::Relaxed);
-            let ended = self.run_with(fault, turn, nemesis, history).await?;
+            let ended = self.run_with(fault, turn, nemesis).await?;
             self.is_over.fetch_or(ended.has_timed_out, Ordering::Relaxed);
             match wait_until_recovered(&self.cluster, self.config.recovery_timeout()).await {
                 // The final wait for the recovery reports that, or else `finish` does.
@@ -90,7 +88,6 @@ impl Commands {
         fault: &Scheduled,
         turn: usize,
         nemesis: &FaultDriver,
-        history: &dyn EventSink,
     ) -> Result<Ended> {
         let plain = self
             .of(&[Kind::Plain])
@@ -98,7 +95,7 @@ impl Commands {
             .ok_or_else(|| invalid("sweep", "the command is a template. Set it to false"))?;
         let duration = Duration::from_millis(fault.duration_ms);
         let ended_at = OnceLock::new();
-        nemesis.step(Action::Apply, fault, history).await?;
+        nemesis.step(Action::Apply, fault).await?;
         let tests = async {
             let ended = self
                 .executor
@@ -123,7 +120,7 @@ impl Commands {
                 self.awaits_late_harm.store(true, Ordering::Relaxed);
                 sleep(duration).await;
             }
-            nemesis.step(Action::Undo, fault, history).await
+            nemesis.step(Action::Undo, fault).await
         };
         Ok(tokio::try_join!(tests, undoing)?.0)
     }

@@ -253,7 +253,14 @@ impl Agents {
         &self,
         daemons: BTreeMap<String, DaemonSpec>,
     ) -> Result<(), ClientError> {
-        lock(&self.daemons).clone_from(&daemons);
+        let mut known = lock(&self.daemons);
+        for (node, mut daemon) in daemons {
+            // A program that changes how a node starts knows nothing of its network.
+            daemon.network = daemon.network.or(known.remove(&node).and_then(|old| old.network));
+            known.insert(node, daemon);
+        }
+        let daemons = known.clone();
+        drop(known);
         let result =
             self.broadcast(&self.all(), InjectionPhase::Apply, &Request::SetDaemons { daemons });
         let failed = result.into_iter().find_map(|(node, result)| Some((node, result.err()?)));

@@ -1,5 +1,5 @@
 //! The fault kinds that users select by name (`--nemesis partition,pause,kill:leader`). A kind is a
-//! [`KindSpec`] of the [catalog](super::catalog), combined with an optional target.
+//! [`KindSpec`] of the [catalog](super::catalog) or the user's [`OwnKind`], with an optional target.
 //!
 //! A kind's generator is pure: it maps a random stream and a cluster size to faults with symbolic
 //! targets. [`crate::plan`] decides when they happen, and `labrys_nemesis::resolve` decides which
@@ -7,15 +7,17 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use labrys_seed::{Rng, Seed};
 
 use super::catalog::kinds_of;
 use super::generate::{Generate, KindSpec, TargetChooser};
+use super::own::OwnKind;
 use super::sequences::{self, SequenceStep, Window};
 use super::timing::MINIMUM_INTERVAL_MS;
 use crate::lines::serde_as_string;
-use crate::types::{Family, Fault, Target};
+use crate::types::{Family, Fault, RestartData, Target};
 
 const TYPICAL_WINDOW: Window = Window { node_count: 5, duration_ms: 1_000 };
 
@@ -55,10 +57,17 @@ impl Style {
     }
 }
 
+/// Where the faults of a kind come from.
+#[derive(Clone)]
+enum Definition {
+    BuiltIn(&'static KindSpec),
+    Own(Arc<OwnKind>),
+}
+
 /// A fault kind with an optional target: `kill` hits random nodes, `kill:leader` the leader.
 #[derive(Clone)]
 pub struct FaultKind {
-    spec: &'static KindSpec,
+    definition: Definition,
     target: Option<Target>,
     style: Style,
     is_episodic: bool,
@@ -79,7 +88,7 @@ impl FaultKind {
     /// Returns every kind without a target, in the order of the help text.
     pub fn all() -> impl Iterator<Item = FaultKind> {
         specs().map(|spec| FaultKind {
-            spec,
+            definition: Definition::BuiltIn(spec),
             target: None,
             style: Style::Plain,
             is_episodic: false,
@@ -94,8 +103,11 @@ impl FaultKind {
     }
 
     /// Returns the name without a prefix and a target.
-    pub fn name(&self) -> &'static str {
-        self.spec.name
+    pub fn name(&self) -> &str {
+        match &self.definition {
+            Definition::BuiltIn(spec) => spec.name,
+            Definition::Own(own) => own.name(),
+        }
     }
 
     /// Returns the user's target, if any.
@@ -105,7 +117,10 @@ impl FaultKind {
 
     /// Returns a short description for help texts.
     pub fn summary(&self) -> &'static str {
-        self.spec.summary
+        match self.definition {
+            Definition::BuiltIn(spec) => spec.summary,
+            Definition::Own(_) => "one of your own faults",
+        }
     }
 
     fn prefixes(&self) -> String {
@@ -124,6 +139,9 @@ impl FaultKind {
     /// Returns the family (partition, kill, disk and so on) that the kind belongs to; `None` for
     /// the kind `none`. A sequence may also contain faults of other families.
     pub fn family(&self) -> Option<Family> {
+        if let Definition::Own(own) = &self.definition {
+            return Some(own.family());
+        }
         Family::ALL
             .into_iter()
             .find(|family| kinds_of(*family).iter().any(|kind| kind.name == self.name()))
@@ -138,7 +156,7 @@ impl FaultKind {
 
     /// Returns whether it generates several faults per window.
     pub(crate) fn is_sequence(&self) -> bool {
-        matches!(self.spec.generate, Generate::Sequence(_)) || self.style == Style::Exposed
+        self.sequence().is_some() || self.style == Style::Exposed
     }
 
     pub(super) fn is_brief(&self) -> bool {
@@ -150,9 +168,20 @@ impl FaultKind {
         self.is_episodic
     }
 
+    /// Returns the faults of a typical window.
+    pub fn examples(&self) -> Vec<Fault> {
+        let steps = self.generate(&mut Seed(0).rng(), TYPICAL_WINDOW);
+        steps.into_iter().map(|step| step.fault).collect()
+    }
+
     /// Returns whether a typical window has such a fault.
     fn has(&self, is_such: impl Fn(&Fault) -> bool) -> bool {
-        self.generate(&mut Seed(0).rng(), TYPICAL_WINDOW).iter().any(|part| is_such(&part.fault))
+        self.examples().iter().any(is_such)
+    }
+
+    /// Returns whether it restarts nodes on this data.
+    pub fn restarts_on(&self, wanted: RestartData) -> bool {
+        self.has(|fault| matches!(fault, Fault::Restart { data, .. } if *data == wanted))
     }
 
     /// Returns whether its faults fire only when a node reaches an I/O point.
@@ -185,22 +214,42 @@ impl FaultKind {
     /// Generates the faults of one window. The result is empty for the kind `none`, or if the
     /// cluster is too small.
     pub fn generate(&self, rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
-        match self.spec.generate {
-            _ if window.node_count == 0 => Vec::new(),
-            Generate::One(generate) if self.style == Style::Exposed => {
-                sequences::exposed(rng, window, |rng, target| {
-                    generate(rng, &TargetChooser { nodes: window.node_count, target: Some(target) })
-                })
+        if window.node_count == 0 {
+            return Vec::new();
+        }
+        if let Some(generate) = self.sequence() {
+            return generate(rng, window);
+        }
+        let nodes = window.node_count;
+        if self.style == Style::Exposed {
+            return sequences::exposed(rng, window, |rng, target| {
+                self.generate_one(rng, &TargetChooser { nodes, target: Some(target) })
+            });
+        }
+        let longest_ms = if self.is_brief() { MINIMUM_INTERVAL_MS } else { u64::MAX };
+        let duration_ms = window.duration_ms.min(longest_ms);
+        let fault = self.generate_one(rng, &TargetChooser { nodes, target: self.target.as_ref() });
+        fault.map(|fault| SequenceStep { offset_ms: 0, duration_ms, fault }).into_iter().collect()
+    }
+
+    /// Returns the generator of a kind that is defined as a sequence.
+    fn sequence(&self) -> Option<fn(&mut Rng, Window) -> Vec<SequenceStep>> {
+        match self.definition {
+            Definition::BuiltIn(KindSpec { generate: Generate::Sequence(generate), .. }) => {
+                Some(*generate)
             }
-            Generate::One(generate) => {
-                let chooser =
-                    TargetChooser { nodes: window.node_count, target: self.target.as_ref() };
-                let longest_ms = if self.is_brief() { MINIMUM_INTERVAL_MS } else { u64::MAX };
-                let duration_ms = window.duration_ms.min(longest_ms);
-                let part = |fault| SequenceStep { offset_ms: 0, duration_ms, fault };
-                generate(rng, &chooser).map(part).into_iter().collect()
+            Definition::BuiltIn(_) | Definition::Own(_) => None,
+        }
+    }
+
+    /// Generates the fault of a kind that is no sequence.
+    fn generate_one(&self, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
+        match &self.definition {
+            Definition::BuiltIn(KindSpec { generate: Generate::One(generate), .. }) => {
+                generate(rng, chooser)
             }
-            Generate::Sequence(generate) => generate(rng, window),
+            Definition::BuiltIn(_) => None,
+            Definition::Own(own) => own.generate(rng, chooser),
         }
     }
 
@@ -216,19 +265,29 @@ impl FromStr for FaultKind {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        FaultKind::parse(text, &[])
+    }
+}
+
+impl FaultKind {
+    /// Parses a kind, which may be one of the user's `own`.
+    pub fn parse(text: &str, own: &[OwnKind]) -> Result<FaultKind, String> {
         let text = text.trim();
         let unknown = |problem: &str| format!("unknown fault kind `{text}`; {problem}");
         let (name, target) =
             text.split_once(':').map_or((text, None), |(name, target)| (name, Some(target)));
         let in_episodes = name.strip_prefix(EPISODE);
         let (style, name) = Style::of(in_episodes.unwrap_or(name));
-        let spec = specs().find(|spec| spec.name == name).ok_or_else(|| {
+        let built_in = specs().find(|spec| spec.name == name).map(Definition::BuiltIn);
+        let users = || own.iter().find(|own| own.name() == name).cloned().map(Arc::new);
+        let definition = built_in.or_else(|| users().map(Definition::Own)).ok_or_else(|| {
             if let Some(rest) = name.strip_prefix("final-") {
                 return unknown(&format!("write `{EPISODE}{rest}` in place of `{name}`"));
             }
             let similarity = |known: &str| strsim::jaro_winkler(name, known);
             let closest = specs()
                 .map(|spec| spec.name)
+                .chain(own.iter().map(OwnKind::name))
                 .max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
             unknown(&format!(
                 "the closest is `{}`, and `labrys test --help` lists all",
@@ -237,12 +296,13 @@ impl FromStr for FaultKind {
         })?;
         let target =
             target.map(str::parse::<Target>).transpose().map_err(|problem| unknown(&problem))?;
-        let kind = FaultKind { spec, target, style, is_episodic: in_episodes.is_some() };
+        let kind = FaultKind { definition, target, style, is_episodic: in_episodes.is_some() };
         let is_applicable = match style {
             Style::Plain => !kind.is_episodic || kind.family().is_some(),
             Style::Brief => kind.family().is_some() && !kind.is_sequence(),
             Style::Exposed => {
-                FaultKind { target: Some(Target::One), style: Style::Plain, ..kind }.takes_target()
+                FaultKind { target: Some(Target::One), style: Style::Plain, ..kind.clone() }
+                    .takes_target()
             }
         };
         if !is_applicable {

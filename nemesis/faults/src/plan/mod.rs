@@ -7,6 +7,7 @@ mod episodes;
 mod generate;
 mod kinds;
 mod outage;
+mod own;
 mod planner;
 mod replay;
 mod rotation;
@@ -16,6 +17,7 @@ mod timing;
 
 pub use config::PlanConfig;
 pub use kinds::{EPISODE, FaultKind};
+pub use own::OwnKind;
 pub use planner::{LeftOut, Plan, plan};
 pub use replay::{FaultList, TimedFault};
 pub use sequences::Window;

@@ -356,7 +356,8 @@ fn nodes_lost(fault: &Fault, config: &PlanConfig, group: Option<&Group>) -> usiz
         | Fault::Application { .. }
         | Fault::Membership { .. }
         | Fault::Resource { .. }
-        | Fault::Restart { .. } => target,
+        | Fault::Restart { .. }
+        | Fault::Own { .. } => target,
     }
 }
 
@@ -390,7 +391,8 @@ fn leaderless_ms(fault: &Fault, duration_ms: u64, failover_ms: u64) -> u64 {
         | Fault::Message { .. }
         | Fault::Application { .. }
         | Fault::Resource { .. }
-        | Fault::Restart { .. } => duration_ms.min(failover_ms),
+        | Fault::Restart { .. }
+        | Fault::Own { .. } => duration_ms.min(failover_ms),
     }
 }
 

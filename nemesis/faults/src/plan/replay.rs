@@ -7,7 +7,7 @@ use std::path::Path;
 use labrys_host::CLIENTS;
 use labrys_sort::{InsertAll as _, SharedSort as _};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::lines::FileError;
 use crate::types::{
@@ -36,8 +36,24 @@ pub struct TimedFault {
     pub optional: bool,
     /// The fault.
     // It gets all other keys, and refuses those that it does not know.
-    #[serde(flatten)]
+    #[serde(flatten, deserialize_with = "fault_or_own_name")]
+    #[schemars(with = "Fault")]
     pub fault: Fault,
+}
+
+/// Reads a fault whose `kind` may be the name of one of the user's, and then needs no target.
+fn fault_or_own_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Fault, D::Error> {
+    let mut fields = serde_json::Map::deserialize(deserializer)?;
+    let has_only_own_keys = fields.keys().all(|key| ["kind", "target", "seed"].contains(&&**key));
+    if let Some(kind) = fields.get("kind").cloned()
+        && kind.as_str().is_some_and(|kind| !Fault::is_tag(kind))
+        && has_only_own_keys
+    {
+        fields.insert("kind".to_owned(), Family::Own.name().into());
+        fields.insert("name".to_owned(), kind);
+        fields.entry("target").or_insert_with(|| Target::One.to_string().into());
+    }
+    Fault::deserialize(serde_json::Value::Object(fields)).map_err(serde::de::Error::custom)
 }
 
 impl TimedFault {
@@ -108,13 +124,14 @@ impl FaultList {
     }
 
     /// Converts recorded faults, with the nodes that they hit and the times at which they were due.
-    /// Skips those that were never applied. Those that had no effect are optional.
+    /// Skips those that were never applied, and those of a program or a check, which will begin
+    /// them again. Those that had no effect are optional.
     fn from_record(mut faults: Vec<InjectedFault>) -> FaultList {
         // `schedule.jsonl` is ordered by end time, but a list numbers its faults by position.
         faults.shared_sort_by_key(|fault| fault.id);
         let timed = faults.into_iter().filter_map(|fault| {
             let applied_ms = fault.applied_at_ms?;
-            let planned_ms = fault.planned.as_ref().map_or(1, |planned| planned.duration_ms);
+            let planned_ms = fault.planned.as_ref()?.duration_ms;
             let undone_ms = fault.undone_at_ms.unwrap_or(applied_ms.saturating_add(planned_ms));
             let (at_ms, end_ms) = fault.due_ms.unwrap_or((applied_ms, undone_ms));
             let duration_ms = end_ms.saturating_sub(at_ms);
@@ -138,7 +155,7 @@ impl FaultList {
                 timed.fault.out_of_range().or_else(|| self.invalid_trigger(position, timed))?;
             Some(format!(
                 "fault {position} ({} at {} ms): {problem}",
-                timed.fault.family(),
+                timed.fault.kind_name(),
                 timed.at_ms
             ))
         };

@@ -103,6 +103,16 @@ pub enum Fault<On: Stage = Target> {
     /// Nodes restart under the same identity: gracefully, in another version, or with empty or
     /// stale data.
     Restart { target: On, data: RestartData },
+    /// One of your own faults. In a schedule, `kind` may also be its name.
+    Own {
+        /// Its name in `own-faults`.
+        name: String,
+        /// The nodes that it is offered. It may choose others.
+        target: On,
+        /// The seed of its random choices. By default, that follows from the run's.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        seed: Option<u32>,
+    },
 }
 
 /// What a fault changes. Faults of different lanes do not depend on each other, so they can be
@@ -158,7 +168,13 @@ impl<On: Stage> Fault<On> {
             Fault::Resource { .. } => Family::Resource,
             Fault::Restart { .. } => Family::Restart,
             Fault::Reboot { .. } => Family::Reboot,
+            Fault::Own { .. } => Family::Own,
         }
+    }
+
+    /// Returns the name under which it is counted: its family's, or that of the user's own fault.
+    pub fn kind_name(&self) -> &str {
+        if let Fault::Own { name, .. } = self { name } else { self.family().name() }
     }
 
     /// Returns whether the fault keeps its nodes down while it is active.
@@ -243,6 +259,9 @@ impl<On: Stage> Fault<On> {
                 Fault::Resource { target: map_target(target), fault }
             }
             Fault::Restart { target, data } => Fault::Restart { target: map_target(target), data },
+            Fault::Own { name, target, seed } => {
+                Fault::Own { name, target: map_target(target), seed }
+            }
         })
     }
 
@@ -262,12 +281,18 @@ impl<On: Stage> Fault<On> {
             | Fault::Application { target, .. }
             | Fault::Membership { target, .. }
             | Fault::Resource { target, .. }
-            | Fault::Restart { target, .. } => Some(target),
+            | Fault::Restart { target, .. }
+            | Fault::Own { target, .. } => Some(target),
         }
     }
 }
 
 impl Fault {
+    /// Returns whether `word` is the `kind` of a variant in files.
+    pub fn is_tag(word: &str) -> bool {
+        word == "io-point" || Family::ALL.iter().chain([&Family::Own]).any(|it| it.name() == word)
+    }
+
     /// Creates a partition of this shape.
     pub fn partition(shape: PartitionShape) -> Fault {
         Fault::Partition(PlannedCut { shape, description: None })
@@ -304,7 +329,8 @@ impl Fault {
             | Fault::Message { .. }
             | Fault::Application { .. }
             | Fault::Membership { .. }
-            | Fault::Restart { .. } => None,
+            | Fault::Restart { .. }
+            | Fault::Own { .. } => None,
         };
         let is_empty = self.target().is_some_and(Target::selects_no_node);
         own.or_else(|| is_empty.then(|| "target: it selects no node".to_owned()))
@@ -342,8 +368,11 @@ impl fmt::Display for Fault<Nodes> {
             return write!(formatter, "{} {}", self.family(), cut.description);
         }
         let nodes = self.nodes();
+        if let (Fault::Own { name, .. }, []) = (self, &nodes[..]) {
+            return formatter.write_str(name);
+        }
         let nodes = if nodes.is_empty() { "nobody".to_owned() } else { nodes.join(" ") };
-        write!(formatter, "{} {nodes}", self.family())?;
+        write!(formatter, "{} {nodes}", self.kind_name())?;
         let how: &dyn fmt::Display = match self {
             Fault::Network { fault, .. } => fault,
             Fault::Clock { change, .. } => change,
@@ -370,6 +399,7 @@ impl fmt::Display for Fault<Nodes> {
             | Fault::Kill { .. }
             | Fault::PowerCut { .. }
             | Fault::Reboot { .. }
+            | Fault::Own { .. }
             | Fault::Message { point: None, .. } => return Ok(()),
         };
         write!(formatter, " ({how})")

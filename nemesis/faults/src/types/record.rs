@@ -25,7 +25,7 @@ const MAX_SCHEDULE_BYTES: u64 = 128 << 20;
 pub struct InjectedFault {
     /// Unique in the run.
     pub id: u64,
-    /// The planned fault; `None` if it was not planned.
+    /// The planned fault; `None` if a program or a check has begun it.
     pub planned: Option<Scheduled>,
     /// The fault, with its target resolved to nodes or links.
     pub resolved: Fault<Nodes>,

@@ -25,12 +25,17 @@ pub enum Trigger {
 /// An event that can trigger a fault.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TriggerEvent {
-    /// A leader appears in a term higher than any seen before.
+    /// A leader appears in a term higher than any seen before. Without terms, another node begins
+    /// to lead.
     NewLeader,
     /// This many client operations have failed or have an unknown outcome.
     OperationsFailed(u64),
+    /// This many client operations have succeeded.
+    OperationsSucceeded(u64),
     /// This many client operations have completed, with any outcome.
     OperationsCompleted(u64),
+    /// This many planned or listed faults have been undone.
+    FaultsUndone(u64),
     /// Another fault was applied, identified by its 1-based position in the list.
     FaultApplied(u64),
     /// Another fault was undone.
@@ -54,7 +59,7 @@ serde_as_string!(TriggerEvent);
 serde_as_string!(Condition);
 
 const EVENTS: &str = "`new leader elected`, `100 operations failed`, `100 operations completed`, \
-    `fault 1 applied` or `fault 1 undone`";
+    `100 operations succeeded`, `3 faults undone`, `fault 1 applied` or `fault 1 undone`";
 const CONDITIONS: &str = "`snapshot in flight` or `no leader`";
 
 impl fmt::Display for TriggerEvent {
@@ -67,6 +72,10 @@ impl fmt::Display for TriggerEvent {
             TriggerEvent::OperationsCompleted(number) => {
                 write!(formatter, "{number} operations completed")
             }
+            TriggerEvent::OperationsSucceeded(number) => {
+                write!(formatter, "{number} operations succeeded")
+            }
+            TriggerEvent::FaultsUndone(number) => write!(formatter, "{number} faults undone"),
             TriggerEvent::FaultApplied(number) => write!(formatter, "fault {number} applied"),
             TriggerEvent::FaultUndone(number) => write!(formatter, "fault {number} undone"),
             TriggerEvent::State(name) => formatter.write_str(name),
@@ -105,6 +114,10 @@ impl FromStr for TriggerEvent {
             [many, "operations", "completed"] => {
                 number(many).map(TriggerEvent::OperationsCompleted)
             }
+            [many, "operations", "succeeded"] => {
+                number(many).map(TriggerEvent::OperationsSucceeded)
+            }
+            [many, "faults", "undone"] => number(many).map(TriggerEvent::FaultsUndone),
             ["fault", which, "applied"] => number(which).map(TriggerEvent::FaultApplied),
             ["fault", which, "undone"] => number(which).map(TriggerEvent::FaultUndone),
             [] => None,
@@ -126,6 +139,15 @@ impl FromStr for Condition {
 }
 
 impl Trigger {
+    /// Returns whether it counts the operations of a workload.
+    pub fn counts_operations(&self) -> bool {
+        use TriggerEvent::{OperationsCompleted, OperationsFailed, OperationsSucceeded};
+        matches!(
+            self,
+            Trigger::After(OperationsCompleted(_) | OperationsFailed(_) | OperationsSucceeded(_))
+        )
+    }
+
     /// Returns an error message if the trigger waits for a state that is not among `states`.
     pub fn unknown_state<'s>(
         &self,

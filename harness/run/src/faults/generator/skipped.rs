@@ -25,7 +25,7 @@ impl SkippedFaults {
         );
         Observation::FaultNotInjected {
             fault: fault.id,
-            kind: fault.fault.family().to_string(),
+            kind: fault.fault.kind_name().to_owned(),
             waited_for,
         }
     }

@@ -98,7 +98,11 @@ impl Cluster {
     /// its start that only a leader serves clients. The others must then refuse it.
     pub(super) async fn probe_each_node(&self, probe: &Op, timeout: Duration) -> Readiness {
         let (mut served, mut refusal) = (0, None);
+        let names = self.node_names();
         for (node, (name, address)) in self.client_nodes().iter().enumerate() {
+            if names.iter().position(|it| it == name).is_some_and(|it| !self.is_present(it)) {
+                continue;
+            }
             let mut client = self.clients.open(0, node).await.map_err(|error| error.to_string())?;
             let outcome = client.invoke(probe, timeout).await.without_fields();
             let has_failed = matches!(outcome, Outcome::Fail { .. });

@@ -25,6 +25,7 @@ use walkdir::WalkDir;
 use super::Cluster;
 use super::clients::python_path;
 use super::commands::{PREPARE_TIMEOUT, search_path};
+use super::echo::Echo;
 use super::traffic::Replies;
 use crate::under_test::NodeProcess;
 use crate::under_test::image::ImageNode;
@@ -65,6 +66,10 @@ pub struct Execution {
     pub working_directory: PathBuf,
     /// Its time limit.
     pub within: Duration,
+    /// Further variables of its environment.
+    pub variables: Vec<(String, String)>,
+    /// A socket that is its standard input, and that gets its output as soon as it is printed.
+    pub terminal: Option<PathBuf>,
 }
 
 /// The result of an [`Execution`].
@@ -209,10 +214,15 @@ impl Cluster {
             environment.insert(0, ("PYTHONPATH".to_owned(), path.to_string_lossy().into_owned()));
         }
         environment.push((HISTORIES_VARIABLE.to_owned(), output.to_string_lossy().into_owned()));
+        environment.extend(execution.variables.iter().cloned());
         let log = output.with_extension("log");
         let mut command = self.command(&words, &environment, &execution.working_directory, &log)?;
         let replies = Replies::watch().context("watching for replies to the command")?;
+        let echo = execution.terminal.as_ref().map(|it| Echo::attach(&mut command, it, &log));
+        let echo = echo.transpose().context("connecting the test to the terminal")?;
         let exit_code = exit_code(&mut command, host.as_ref(), execution.within)?;
+        drop(command);
+        echo.into_iter().for_each(Echo::finish);
         let has_replies = replies.have_come()?;
         let deadlock = if exit_code == Some(128 + SIGKILL) && control::is_inside() {
             log_deadlock(&log)?

@@ -12,7 +12,6 @@ use labrys_catalog::description::oracles::Circumstances;
 use labrys_checker::observer::Observation;
 use labrys_sort::InsertAll as _;
 use labrys_testbed::process::lock;
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::Cluster;
@@ -23,11 +22,11 @@ use crate::under_test::{Processes, agreement};
 
 /// Minimum timeout for a status request. It is short, so that a dead node delays a check little,
 /// and grows as the wait goes on.
-const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
+pub(super) const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Minimum timeout for a health-check command or a first operation. It is longer than
 /// `STATUS_TIMEOUT`, because a process may have to start.
-pub(in crate::under_test) const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The cluster state that fault triggers depend on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,6 +35,8 @@ pub struct ClusterSignals {
     pub leader: Option<(String, u64)>,
     /// The highest term known to have had a leader, or 0. With several groups, the sum over them.
     pub newest_term_led: u64,
+    /// In a system without terms, how often another node has begun to lead.
+    pub changes_of_primary: u64,
     /// Whether a follower needs entries that the leader has compacted.
     pub snapshot_in_flight: bool,
     /// The states that the description names.
@@ -64,6 +65,11 @@ impl Cluster {
     /// about correctness. Fails like [`Cluster::readiness`].
     pub async fn recovery(&self, timeout: Duration) -> Result<Readiness> {
         self.blocking(Processes::restart_after_faults).await?;
+        self.has_recovered(timeout).await
+    }
+
+    /// Like [`Cluster::recovery`], but starts no node that a fault has stopped.
+    pub(crate) async fn has_recovered(&self, timeout: Duration) -> Result<Readiness> {
         if let Err(looping) = self.stays_up().await? {
             return Ok(Err(looping));
         }
@@ -87,6 +93,7 @@ impl Cluster {
     pub(crate) async fn is_half_alive(&self) -> Result<bool> {
         let is_half_alive = |processes: &Processes| {
             let daemons: Vec<_> = (0..processes.nodes.len())
+                .filter(|node| processes.is_present(*node))
                 .map(|node| processes.live_daemon(node))
                 .collect::<Result<_>>()?;
             Ok(2 * daemons.iter().flatten().count() >= daemons.len())
@@ -101,8 +108,12 @@ impl Cluster {
         timeout: Duration,
     ) -> Readiness {
         for group in self.group_ranges() {
-            if let Some(replies) = self.status_of(group.clone(), None, timeout).await {
-                agree(&replies, &self.node_names()[group])?;
+            let nodes = self.present(group);
+            if let Some(replies) = self.status_of(&nodes, None, timeout).await
+                && !nodes.is_empty()
+            {
+                let names: Vec<String> = nodes.iter().map(|node| self.name(*node)).collect();
+                agree(&replies, &names)?;
             }
         }
         Ok(())
@@ -140,7 +151,7 @@ impl Cluster {
     pub async fn final_observations(&self) -> Result<Vec<Observation>> {
         let mut found = Vec::new();
         for group in self.group_ranges() {
-            found.extend(self.final_digests(group).await);
+            found.extend(self.final_digests(&self.present(group)).await);
         }
         found.extend(self.with_watcher(Watcher::take_observations)?);
         self.search_unlisted_logs_after(&found).await?;
@@ -245,12 +256,9 @@ impl Cluster {
     pub(crate) async fn accepts_connections(&self, nodes: Range<usize>) -> Result<Readiness> {
         // Whether all nodes stay up matters only at the end of the wait.
         let _ = self.stays_up().await?;
-        // A node without a port only has to be running.
-        for address in self.addresses[nodes].iter().filter(|address| !address.ends_with(":0")) {
-            match tokio::time::timeout(STATUS_TIMEOUT, TcpStream::connect(address)).await {
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) => return Ok(Err(format!("{address}: {error}"))),
-                Err(_) => return Ok(Err(format!("{address} did not respond"))),
+        for node in self.present(nodes) {
+            if let Err(closed) = self.listens(node).await {
+                return Ok(Err(closed));
             }
         }
         Ok(Ok(()))
@@ -274,8 +282,10 @@ impl Cluster {
                 && member.description.ready.is_none()
                 && self.settings.probe.is_some()
         };
-        let without_status =
-            (0..self.members.len()).filter(|node| self.protocol_source(*node).is_none());
+        let without_status = self
+            .present(0..self.members.len())
+            .into_iter()
+            .filter(|node| self.protocol_source(*node).is_none());
         let (probed, others): (Vec<usize>, Vec<usize>) =
             without_status.partition(|node| is_probed(&self.members[*node]));
         for node in others {
@@ -329,13 +339,13 @@ impl Cluster {
     /// protocol has no status for them.
     async fn status_of(
         &self,
-        nodes: Range<usize>,
+        nodes: &[usize],
         digest_at: Option<u64>,
         check_timeout: Duration,
     ) -> Option<Vec<Result<NodeStatus, String>>> {
         let mut requests = JoinSet::new();
         let timeout = STATUS_TIMEOUT.max(check_timeout / 4);
-        for (position, node) in nodes.clone().enumerate() {
+        for (position, &node) in nodes.iter().enumerate() {
             let mut source = self.protocol_source(node)?;
             requests.spawn(async move { (position, source.status(digest_at, timeout).await) });
         }
@@ -407,16 +417,15 @@ impl Cluster {
 
     /// Returns the digests of all responsive nodes of a group at the highest index that they have
     /// all applied.
-    async fn final_digests(&self, group: Range<usize>) -> Vec<Observation> {
-        let replies = self.status_of(group.clone(), None, CHECK_TIMEOUT).await.unwrap_or_default();
+    async fn final_digests(&self, group: &[usize]) -> Vec<Observation> {
+        let replies = self.status_of(group, None, CHECK_TIMEOUT).await.unwrap_or_default();
         let Some(index) = replies.into_iter().flatten().map(|status| status.applied).min() else {
             return Vec::new();
         };
-        let replies =
-            self.status_of(group.clone(), Some(index), CHECK_TIMEOUT).await.unwrap_or_default();
+        let replies = self.status_of(group, Some(index), CHECK_TIMEOUT).await.unwrap_or_default();
         let digests = replies
             .into_iter()
-            .zip(self.node_names().into_iter().skip(group.start))
+            .zip(group.iter().map(|node| self.name(*node)))
             .filter_map(|(reply, name)| Some(watcher::digest(&name, index, reply.ok()?.digest?)));
         digests.collect()
     }

@@ -17,7 +17,7 @@ impl Cluster {
     ) -> Result<Readiness> {
         'groups: for (group, leads) in self.groups_with_leads() {
             let mut refusals = Vec::new();
-            for node in group.clone() {
+            for node in self.present(group.clone()) {
                 match self.health_check(node, leads).ask(timeout).await? {
                     Ok(()) => continue 'groups,
                     Err(refusal) => refusals.push(refusal),
@@ -36,7 +36,7 @@ impl Cluster {
         for (group, leads) in self.groups_with_leads() {
             let of_group = self.of_group(group.start);
             let mut leaders = Vec::new();
-            for node in group {
+            for node in self.present(group) {
                 if self.health_check(node, leads).ask(timeout).await?.is_ok() {
                     leaders.push(names[node].as_str());
                 }

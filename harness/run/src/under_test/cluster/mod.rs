@@ -7,6 +7,8 @@
 mod attached_output;
 mod clients;
 mod commands;
+mod driven;
+mod echo;
 mod executions;
 mod health;
 mod images;
@@ -20,7 +22,7 @@ mod traffic;
 mod unlisted_logs;
 mod working_directory;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -31,8 +33,9 @@ use labrys_catalog::clients::{ClusterSettings, Endpoints};
 use labrys_catalog::description::{Member, Variables, all_options};
 use labrys_catalog::system::System;
 use labrys_checker::observer::Observation;
+use labrys_config::UserCommands;
 use labrys_faults::types::{Fault, Group, Scheduled};
-use labrys_host::{DaemonSpec, Host, NodeCommand};
+use labrys_host::{DaemonSpec, Host};
 use labrys_nemesis::daemon_hit_at_message;
 use labrys_testbed::image::LAUNCH_FAILED;
 use labrys_workloads::ClientFactory;
@@ -46,7 +49,7 @@ use clients::clients_of;
 pub(crate) use self::clients::python_directory;
 pub(super) use commands::CommandLine;
 pub use executions::{CommandDirectory, Executed, Execution};
-pub(super) use health::CHECK_TIMEOUT;
+pub(crate) use health::CHECK_TIMEOUT;
 pub use health::{ClusterSignals, Readiness};
 pub(crate) use logs::LogScans;
 pub use traffic::Replies;
@@ -75,6 +78,8 @@ pub struct Cluster {
     log_files: Arc<Mutex<Vec<log_files::LogFile>>>,
     unlisted_logs: Arc<Mutex<Vec<unlisted_logs::UnlistedLogs>>>,
     attached_output: Mutex<Vec<attached_output::AttachedOutput>>,
+    /// How much of each node's output is known to exist.
+    log_lengths: Mutex<BTreeMap<usize, u64>>,
     has_been_observed: std::sync::atomic::AtomicBool,
     /// Since when only the leaders have served clients, during the start.
     only_leaders_since: Mutex<Option<Instant>>,
@@ -113,7 +118,9 @@ impl Cluster {
         let description = &system.description;
         let refused = |detail: String| anyhow!("{}: {detail}", system.name);
         let options = all_options(description, &settings.options).map_err(refused)?;
-        let members = description.members(hosts.len());
+        let mut members = description.members(hosts.len());
+        let founders = hosts.len() - settings.spare_nodes;
+        members.iter_mut().skip(founders).for_each(|spare| spare.serves_clients = false);
         if members.len() != hosts.len() {
             return Err(refused(format!(
                 "its roles have {} nodes, not {}. Remove --nodes",
@@ -136,6 +143,7 @@ impl Cluster {
             let extra = extra_arguments(system, role, settings, &options, variables);
             let spec = daemon_spec(system, &members[node], settings, &directory, variables, &extra)
                 .map_err(refused)?;
+            let spec = DaemonSpec { is_absent: node >= founders, ..spec };
             let data_directory = data_directory(&directory, settings);
             Ok(NodeProcess { host, data_directory, directory, spec, restart: role.restart })
         };
@@ -165,6 +173,7 @@ impl Cluster {
                 exits,
                 set_up_at: OnceLock::new(),
                 torn_down_at: OnceLock::new(),
+                intents: super::processes::Intents::default(),
                 long_logs: super::processes::LongLogs::new(system, members.len()),
             }),
             system: system.clone(),
@@ -180,6 +189,7 @@ impl Cluster {
             log_files: Arc::default(),
             unlisted_logs: Arc::default(),
             attached_output: Mutex::default(),
+            log_lengths: Mutex::default(),
             has_been_observed: false.into(),
             only_leaders_since: Mutex::default(),
             reported: Mutex::default(),
@@ -191,24 +201,8 @@ impl Cluster {
         Arc::clone(&self.clients)
     }
 
-    /// Isolates `node` from all others, or reconnects it.
-    pub(super) async fn cut_off(&self, node: usize, is_cut: bool) -> Result<()> {
-        self.blocking(move |processes| {
-            let host = &processes.nodes[node].host;
-            let others = processes
-                .nodes
-                .iter()
-                .map(|place| place.host.address())
-                .filter(|one| *one != host.address());
-            for other in others.map(|address| address.to_string()) {
-                for (chain, direction) in [("INPUT", "-s"), ("OUTPUT", "-d")] {
-                    let verb = if is_cut { "-A" } else { "-D" };
-                    host.run("iptables", &["-w", verb, chain, direction, &other, "-j", "DROP"])?;
-                }
-            }
-            Ok(())
-        })
-        .await
+    fn name(&self, node: usize) -> String {
+        self.processes.nodes[node].host.name().to_owned()
     }
 
     /// Returns the node names, in order.
@@ -228,14 +222,26 @@ impl Cluster {
         self.system.description.groups(&self.node_names())
     }
 
-    /// Expands the variables of `node` in a user-defined command.
-    pub(crate) fn expand(&self, node: usize, command: &NodeCommand) -> NodeCommand {
-        command.filled(&self.variables[node].texts())
+    /// Adds the user's `commands` to the `spec` of a node, with its variables.
+    pub(crate) fn with_commands(
+        &self,
+        node: usize,
+        mut spec: DaemonSpec,
+        commands: &UserCommands,
+    ) -> DaemonSpec {
+        let known = &mut spec.commands.get_or_insert_default().by_name;
+        for (name, command) in &commands.0 {
+            known.insert(
+                name.clone(),
+                command.expanded(|line| self.variables[node].fill_line(line)),
+            );
+        }
+        spec
     }
 
     /// Returns how the node's daemon is started. The nemesis uses this for restarts.
     pub fn daemon_spec(&self, node: usize) -> DaemonSpec {
-        self.processes.nodes[node].spec.clone()
+        self.processes.spec(node)
     }
 
     pub(crate) fn data_directory(&self, node: usize) -> &std::path::Path {

@@ -29,7 +29,7 @@ impl Cluster {
         let groups = self
             .group_ranges()
             .into_iter()
-            .map(|group| group.filter(has_command).collect::<Vec<_>>());
+            .map(|group| self.present(group).into_iter().filter(has_command).collect::<Vec<_>>());
         groups.filter(|nodes| nodes.len() > 1).collect()
     }
 

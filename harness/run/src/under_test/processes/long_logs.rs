@@ -72,6 +72,11 @@ impl Processes {
         Ok(log)
     }
 
+    /// Reads a part of a node's log as it was written.
+    pub fn read_log(&self, node: usize, offset: u64, most_bytes: u64) -> Result<Vec<u8>> {
+        Ok(read(&self.nodes[node], offset, most_bytes)?)
+    }
+
     /// Searches what a log of at least `length_bytes` has gained beyond its limit, before that is
     /// freed.
     pub fn keep_up_with_log(&self, node: usize, length_bytes: u64) {

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use labrys_faults::types::{Fault, PartitionShape, Target};
 use labrys_history::Value;
 use labrys_workloads::{Op, Outcome};
+use tokio::task::block_in_place;
 
 use super::{StepResult, TIMEOUT, Trial, fails, limited, read, works, write};
 use crate::swarm::tables::FAILOVER_TIME;
@@ -78,15 +80,17 @@ impl Trial<'_> {
 
     /// Kills and starts nodes, and returns how long the cluster took to recover.
     async fn restart(&self, nodes: &[usize]) -> Result<Duration> {
-        for node in nodes {
-            self.cluster.kill(*node).await?;
-        }
-        for node in nodes {
-            self.cluster.start(*node).await?;
-        }
+        let names = nodes.iter().map(|node| self.cluster.node_names().swap_remove(*node));
+        let id = self.begin(&Fault::Kill { target: Target::Named(names.collect()) })?;
+        let restarted = block_in_place(|| self.faults.end(id));
         let began = Instant::now();
+        // If a node cannot start, this error shows its log.
         wait_until_recovered(self.cluster, self.within).await?;
-        Ok(began.elapsed())
+        restarted.map(|()| began.elapsed())
+    }
+
+    fn begin(&self, fault: &Fault) -> Result<u64> {
+        Ok(block_in_place(|| self.faults.begin(fault, None))?.0)
     }
 
     /// Writes [`KEPT`], and returns its key; `None` if the workload has no registers.
@@ -195,9 +199,9 @@ impl Trial<'_> {
         op: &Op,
         limit: Duration,
     ) -> Result<Result<Duration, Outcome>> {
-        let position = self.cluster.node_names().iter().take_while(|name| *name != victim).count();
         let serving = self.cluster.client_nodes();
-        self.cluster.cut_off(position, true).await?;
+        let apart = PartitionShape::Apart(Target::Named(vec![victim.to_owned()]));
+        let partition = self.begin(&Fault::partition(apart))?;
         let clients = self.cluster.clients();
         let cut = Instant::now();
         let mut result = Err(Outcome::Info { error: Value::Nil });
@@ -210,7 +214,7 @@ impl Trial<'_> {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        self.cluster.cut_off(position, false).await?;
+        block_in_place(|| self.faults.end(partition))?;
         wait_until_recovered(self.cluster, self.within).await?;
         Ok(result)
     }

@@ -15,6 +15,7 @@ use labrys_workloads::{ClientFactory, Op, Outcome, register};
 
 use self::proxy::Proxy;
 use super::{Cluster, set_up_and_start};
+use crate::faults::FaultDriver;
 use crate::workload::Source;
 
 /// Time for an operation that is not expected to succeed. Short, because a step may wait for all of
@@ -40,6 +41,7 @@ pub enum StepStatus {
 /// A trial of a system on fresh nodes.
 pub struct Trial<'a> {
     cluster: &'a Cluster,
+    faults: &'a FaultDriver,
     within: Duration,
     key: i64,
     /// The workload whose operations the steps use, unless it is `register`.
@@ -70,11 +72,17 @@ fn fails(what: impl Into<String>) -> StepResult {
 impl<'a> Trial<'a> {
     /// Creates a trial of a cluster that has not been started. `within` limits startup and each
     /// recovery.
-    pub fn new(cluster: &'a Cluster, workload: &'a Source, within: Duration) -> Trial<'a> {
+    pub fn new(
+        cluster: &'a Cluster,
+        faults: &'a FaultDriver,
+        workload: &'a Source,
+        within: Duration,
+    ) -> Trial<'a> {
         let is_register =
             matches!(workload, Source::BuiltIn(entry) if entry.clients() == register::NAME);
         Trial {
             cluster,
+            faults,
             within,
             key: 0,
             workload: (!is_register).then_some(workload),

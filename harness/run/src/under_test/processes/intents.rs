@@ -1,0 +1,124 @@
+//! [`Intents`]: what the user's programs have asked of the nodes' processes.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use anyhow::Result;
+use labrys_host::DaemonSpec;
+use labrys_testbed::lifecycle::{self, DaemonExit};
+use labrys_testbed::process::lock;
+use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGKILL, SIGTERM};
+
+use super::{NodeProcess, Processes};
+
+/// Which exits of a node are no crashes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Excused {
+    /// Those that a command can ask for: with the code 0, or by a signal that only another process
+    /// sends.
+    Shutdown,
+    /// All.
+    AnyExit,
+}
+
+impl Excused {
+    fn covers(self, exit: &DaemonExit) -> bool {
+        let is_sent =
+            |signal| [SIGKILL, SIGTERM, SIGINT, SIGHUP].map(|it| it as i32).contains(&signal);
+        // A shell or a JVM turns the signal into an exit code.
+        let signal = exit.killed_by.or(exit.exit_code.map(|code| code - 128));
+        self == Excused::AnyExit || exit.exit_code == Some(0) || signal.is_some_and(is_sent)
+    }
+}
+
+/// A period in which some exits of a node are expected.
+#[derive(Clone, Copy, Debug)]
+pub struct Excuse {
+    /// The node's index.
+    pub node: usize,
+    /// Its position in [`Intents::periods`].
+    number: usize,
+}
+
+/// Periods are counted in a node's exits, because its machine has a clock of its own.
+struct Period {
+    node: usize,
+    excused: Excused,
+    first_exit: usize,
+    /// `None` while it lasts.
+    end_exit: Option<usize>,
+}
+
+#[derive(Default)]
+pub struct Intents {
+    /// How each node starts, if that is no longer as described.
+    specs: Mutex<BTreeMap<usize, DaemonSpec>>,
+    periods: Mutex<Vec<Period>>,
+}
+
+impl Processes {
+    /// Returns how a node starts now.
+    pub fn spec(&self, node: usize) -> DaemonSpec {
+        lock(&self.intents.specs).get(&node).unwrap_or(&self.nodes[node].spec).clone()
+    }
+
+    pub fn set_spec(&self, node: usize, spec: DaemonSpec) {
+        lock(&self.intents.specs).insert(node, spec);
+    }
+
+    /// Returns whether a node is meant to run: it is no spare, and has not been removed.
+    pub fn is_present(&self, node: usize) -> bool {
+        !lock(&self.intents.specs).get(&node).unwrap_or(&self.nodes[node].spec).is_absent
+    }
+
+    /// Begins to expect exits of a node.
+    pub fn excuse(&self, node: usize, excused: Excused) -> Result<Excuse> {
+        let first_exit = self.settled_exits(node)?.len();
+        let mut periods = lock(&self.intents.periods);
+        periods.push(Period { node, excused, first_exit, end_exit: None });
+        Ok(Excuse { node, number: periods.len() - 1 })
+    }
+
+    /// Stops expecting exits, if it still does. Returns whether the node's last exit was excused.
+    pub fn end_excuse(&self, Excuse { node, number }: Excuse) -> Result<bool> {
+        let exits = self.settled_exits(node)?;
+        let period = &mut lock(&self.intents.periods)[number];
+        period.end_exit.get_or_insert(exits.len());
+        Ok(exits.last().is_some_and(|exit| period.covers(exits.len() - 1, exit)))
+    }
+
+    /// Returns a node's exits, including that of a process which has only just gone.
+    fn settled_exits(&self, node: usize) -> Result<Vec<DaemonExit>> {
+        let NodeProcess { host, directory, .. } = &self.nodes[node];
+        if let Some(daemon) = host.daemon()?
+            && host.is_gone(daemon)?
+        {
+            self.wait_for_exit_record(node, daemon)?;
+        }
+        Ok(lifecycle::exits(host.as_ref(), directory)?)
+    }
+
+    /// Returns whether the last of all `exits` of a node is excused.
+    pub(super) fn is_last_exit_excused(&self, node: usize, exits: &[DaemonExit]) -> bool {
+        let Some(last) = exits.last() else { return false };
+        let periods = lock(&self.intents.periods);
+        periods.iter().any(|period| period.node == node && period.covers(exits.len() - 1, last))
+    }
+
+    /// Marks the excused ones among all `exits` of a node as expected.
+    pub(super) fn apply_excuses(&self, node: usize, exits: &mut [DaemonExit]) {
+        for period in lock(&self.intents.periods).iter().filter(|period| period.node == node) {
+            for (position, exit) in exits.iter_mut().enumerate() {
+                exit.expected |= period.covers(position, exit);
+            }
+        }
+    }
+}
+
+impl Period {
+    fn covers(&self, position: usize, exit: &DaemonExit) -> bool {
+        let is_during =
+            position >= self.first_exit && self.end_exit.is_none_or(|end_exit| position < end_exit);
+        is_during && self.excused.covers(exit)
+    }
+}

@@ -1,0 +1,217 @@
+"""Runs each test that has the mark `labrys` on a cluster of its own. See docs/own-tests.md.
+
+The nodes are in the namespaces of a run, so Labrys starts pytest again there, for that one test. The inner pytest passes its reports
+to the outer one, which shows them as if it had run the test itself.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import pickle
+import socket
+import subprocess
+import sys
+from typing import Any, Iterator
+
+import pytest
+
+from .checking import Error, _program
+from .cluster import PROTOCOL, Cluster
+
+SOCKET = os.environ.get("LABRYS_CONTROL")
+"""Set only in the inner pytest."""
+
+_parsers: list[pytest.Parser] = []
+"""The last one knows the defaults of this session's options."""
+
+# These options choose tests and report on them, which is the job of the outer pytest. Leaving them out also keeps the inner one the
+# same however a test was selected, so that a failing seed fails again.
+_OUTER_OPTIONS = frozenset(
+    """file_or_dir keyword markexpr deselect ignore ignore_glob maxfail lf failedfirst newfirst stepwise stepwise_skip cacheclear
+    verbose quiet color reportchars no_header no_summary durations xmlpath junitprefix capture plugins inifilename rootdir basetemp
+    log_file numprocesses maxprocesses dist distload tx loadgroup cov_source cov_report reruns timeout htmlpath report_log
+    labrys_sim labrys_seed labrys_seeds labrys_options""".split()
+)
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    group = parser.getgroup("labrys", "tests on a cluster (labrys)")
+    group.addoption("--labrys-sim", action="store_true", help="run the tests in the simulator, as LABRYS_SIM=1 does")
+    group.addoption("--labrys-seeds", metavar="N", help="run each test with N seeds, as LABRYS_SEEDS does")
+    group.addoption("--labrys-seed", metavar="SEED", help="the seed, or the first of several, as LABRYS_SEED is")
+    group.addoption("--labrys-options", help="internal: the options of the outer pytest")
+    _parsers.append(parser)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_cmdline_main(config: pytest.Config) -> None:
+    if config.option.labrys_options:
+        vars(config.option).update(pickle.loads(bytes.fromhex(config.option.labrys_options)))
+    if SOCKET:
+        # `addopts` may ask for these too.
+        defaults = vars(_parsers[-1].parse_known_args([]))
+        for name in _OUTER_OPTIONS & set(defaults) - {"file_or_dir", "capture", "plugins", "verbose", "no_header", "no_summary"}:
+            setattr(config.option, name, defaults[name])
+        config.option.verbose = -2
+        config.pluginmanager.register(_Inner())
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "labrys(system, **options): run the test on a cluster; the options are a campaign's")
+
+
+def _exchange(call: dict[str, Any]) -> dict[str, Any]:
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(SOCKET or "")
+        connection.sendall(json.dumps(call).encode() + b"\n")
+        with connection.makefile("rb") as replies:
+            reply: dict[str, Any] = json.loads(replies.readline())
+            return reply
+
+
+@pytest.fixture
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    """The cluster of a test that has the mark `labrys`."""
+    if not SOCKET:
+        pytest.fail('the fixture `cluster` needs a system. Add @pytest.mark.labrys(system="...") to the test', pytrace=False)
+    return Cluster(_exchange)
+
+
+class _Inner:
+    """Passes the outcome of the one test to Labrys."""
+
+    def __init__(self) -> None:
+        self._reports: list[dict[str, Any]] = []
+        self._failure: dict[str, str] | None = None
+
+    @pytest.hookimpl(hookwrapper=True, tryfirst=True)
+    def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> Iterator[None]:
+        outcome: Any = yield
+        report = outcome.get_result()
+        if report.failed and self._failure is None:
+            raised = call.excinfo
+            message = str(report.longrepr if raised is None else raised.exconly(tryshort=True))
+            self._failure = {"error": "Failed" if raised is None else raised.typename, "message": message}
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        self._reports.append(self._config.hook.pytest_report_to_serializable(config=self._config, report=report))
+
+    def pytest_sessionstart(self, session: pytest.Session) -> None:
+        self._config = session.config
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_report_teststatus(self, report: pytest.TestReport) -> tuple[str, str, str]:
+        return "", "", ""
+
+    def pytest_sessionfinish(self) -> None:
+        if self._reports:
+            reports = json.loads(json.dumps(self._reports, default=repr))
+            _exchange({"call": "finish", "failure": self._failure, "report": reports})
+        # What remains to be printed is the summary of a session that the user has not started.
+        sys.stdout.flush()
+        os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
+    if SOCKET or item.get_closest_marker("labrys") is None or item.config.getoption("setuponly", False):
+        return None
+    hook = item.ihook
+    hook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
+    for report in _reports_of(item):
+        hook.pytest_runtest_logreport(report=report)
+    # The fixtures of earlier tests end here, if the next test is outside their scope.
+    item.session._setupstate.teardown_exact(nextitem)
+    hook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
+    return True
+
+
+def _reports_of(item: pytest.Item) -> list[pytest.TestReport]:
+    """Runs a test in Labrys, and returns the reports of its set-up, its call and its teardown."""
+    from _pytest.skipping import evaluate_skip_marks
+
+    def own_report(when: Any, outcome: Any, text: Any = None) -> pytest.TestReport:
+        return pytest.TestReport(item.nodeid, item.location, dict.fromkeys(item.keywords, 1), outcome, text, when)
+
+    def without_test(outcome: str, text: Any) -> list[pytest.TestReport]:
+        return [own_report("setup", "passed"), own_report("call", outcome, text), own_report("teardown", "passed")]
+
+    try:
+        skip = evaluate_skip_marks(item)
+        if skip:
+            return without_test("skipped", (str(item.path), (item.location[1] or 0) + 1, skip.reason))
+        result = _run(item)
+    except (Error, pytest.fail.Exception) as error:
+        return without_test("failed", str(error))
+    config = item.config
+    reports = [config.hook.pytest_report_from_serializable(config=config, data=data) for data in result["report"] or []]
+    if not reports:
+        return without_test("failed", "\n".join(filter(None, [result["message"], result["output"]])))
+    for report in reports:
+        report.nodeid, report.location = item.nodeid, item.location
+        if report.skipped and isinstance(report.longrepr, list):
+            report.longrepr = tuple(report.longrepr)  # JSON has no tuples.
+    if result["passed"]:
+        return reports
+    failed = next((report for report in reports if report.failed), None)
+    if failed is None:
+        # The test itself has passed or was expected to fail, but Labrys has found something else.
+        failed = next((report for report in reports if report.when == "call"), reports[0])
+        vars(failed).pop("wasxfail", None)
+        failed.outcome, failed.longrepr = "failed", result["message"]
+    elif hasattr(failed.longrepr, "addsection"):
+        failed.longrepr.addsection("labrys", result["message"])
+    else:
+        failed.longrepr = f"{failed.longrepr}\n{result['message']}"
+    return reports
+
+
+def _run(item: pytest.Item) -> dict[str, Any]:
+    config = item.config
+    options: dict[str, Any] = {}
+    for mark in reversed(list(item.iter_markers("labrys"))):
+        options.update(zip(["system"], mark.args), **mark.kwargs)
+    is_debugged = config.getoption("usepdb", False) or config.getoption("trace", False)
+    has_terminal = not hasattr(config, "workerinput") and sys.__stdin__ is not None
+    test = "::".join([os.path.relpath(item.path, config.rootpath), *item.nodeid.split("::", 1)[1:]])
+    request = {
+        "protocol": PROTOCOL,
+        "name": item.nodeid,
+        "command": _inner_command(config, test),
+        "repeat": ["pytest", config.cwd_relative_nodeid(item.nodeid)],
+        "options": options,
+        "is_live": has_terminal,
+        "is_debugged": bool(is_debugged),
+    }
+    switches = {"LABRYS_SIM": "1" if config.option.labrys_sim else None}
+    switches.update(LABRYS_SEEDS=config.option.labrys_seeds, LABRYS_SEED=config.option.labrys_seed)
+    environment = {**os.environ, **{name: value for name, value in switches.items() if value is not None}}
+    if hasattr(config, "cache"):
+        config.cache.mkdir("labrys")  # The simulator must see the same files in the first session as in later ones.
+    capture = config.pluginmanager.get_plugin("capturemanager")
+    with contextlib.ExitStack() as stack:
+        if capture is not None and has_terminal:
+            capture.suspend_global_capture(in_=True)
+            stack.callback(capture.suspend_global_capture)
+            stack.callback(capture.resume_global_capture)
+        command = [_program(), "own-test", json.dumps(request, default=os.fspath)]
+        ended = subprocess.run(command, cwd=config.rootpath, env=environment, stdout=subprocess.PIPE, check=False)
+    if not ended.stdout:
+        raise Error(f"`labrys own-test` has ended without a result (exit code {ended.returncode}). Update labrys")
+    result: dict[str, Any] = json.loads(ended.stdout)
+    return result
+
+
+def _inner_command(config: pytest.Config, test: str) -> list[str]:
+    command = [sys.executable, "-m", "pytest", test, "-p", __name__, "--rootdir=.", "--no-header", "--no-summary"]
+    command += ["-o", "cache_dir=/dev/shm/pytest-cache", "-o", "console_output_style=classic", f"--capture={config.option.capture}"]
+    if config.inipath:
+        command += ["-c", os.path.relpath(config.inipath, config.rootpath)]
+    command += [word for plugin in config.option.plugins if plugin != __name__ for word in ("-p", plugin)]
+    defaults = vars(_parsers[-1].parse_known_args([]))
+    given = vars(config.option).items()
+    changed = {name: value for name, value in sorted(given) if name not in _OUTER_OPTIONS and value != defaults.get(name, value)}
+    return command + ([f"--labrys-options={pickle.dumps(changed).hex()}"] if changed else [])
