@@ -612,3 +612,100 @@ fn a_cluster_is_ready_if_only_its_leader_serves_but_not_if_one_node_is_broken() 
         crate::common::run(directory.path(), test).expect_code(code).expect_words(&[words]);
     }
 }
+
+/// A server that exits unless it can reach the node that it joins, and wraps values in objects.
+const JOINING_SERVER: &str = r#"#!/usr/bin/env python3
+import json, socket, sys, time
+from http.server import BaseHTTPRequestHandler, HTTPServer
+address, *first = sys.argv[1:]
+if first:
+    socket.create_connection((first[0], 8080)).close()
+else:
+    time.sleep(0.5)
+print(address, "joined" if first else "founded", flush=True)
+values = {}
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200); self.end_headers()
+        key = self.path[1:]
+        self.wfile.write(json.dumps({key: values.get(key), "at": address}).encode())
+    def do_PUT(self):
+        values[self.path[1:]] = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        self.send_response(200); self.end_headers()
+HTTPServer((address, 8080), Handler).serve_forever()
+"#;
+
+const JOINING_SYSTEM: &str = r#"
+port = 8080
+program-directories = ["{system}/bin"]
+start = ["{server}", "{address}"]
+join = ["{first}"]
+options.server.default = "joining-server"
+ready = [{ send = "GET /a HTTP/1.0\r\n\r\n", expect = '"at": "{address}"' }]
+client.http = { read = "GET /{key}", write = "PUT /{key} {value}", value = "/{key}" }
+logs.violations = ['^{first} joined']
+"#;
+
+#[requires("python3")]
+#[test]
+fn nodes_join_the_first_once_it_listens_and_variables_reach_every_key() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let directory = crate::services::project(&[("system.toml", JOINING_SYSTEM)]);
+    let server = directory.path().join("bin/joining-server");
+    fs::create_dir(directory.path().join("bin")).unwrap();
+    fs::write(&server, JOINING_SERVER).unwrap();
+    fs::set_permissions(&server, fs::Permissions::from_mode(0o755)).unwrap();
+    let test = "sim --system . --swarm false --rate 40 --seed 1 --nemesis none --time-limit 2s \
+                --concurrency 2 --key-count 1";
+    run(directory.path(), &format!("{test} --nodes 1")).expect_code(0);
+
+    let idle = format!("{test} --nodes 3 --workload none --nemesis pause");
+    run(directory.path(), &idle).expect_code(0);
+    let stricter = JOINING_SYSTEM.replace("{first} joined", "{address} joined");
+    fs::write(directory.path().join("system.toml"), stricter).unwrap();
+    run(directory.path(), &idle).expect_code(INVALID).expect_words(&["10.0.0.2 joined"]);
+}
+
+/// A wheel with the module `greeting`, and a console script that serves HTTP.
+const GREETING_WHEEL: &str = r#"
+import zipfile
+with zipfile.ZipFile("db/greeting-1-py3-none-any.whl", "w") as wheel:
+    wheel.writestr("greeting.py", "import http.server as h\n"
+        "def main(): h.HTTPServer(('', 8080), h.SimpleHTTPRequestHandler).serve_forever()")
+    for name, text in dict(METADATA="Metadata-Version: 2.1\nName: greeting\nVersion: 1\n", RECORD="",
+            WHEEL="Wheel-Version: 1.0\nRoot-Is-Purelib: true\n").items():
+        wheel.writestr("greeting-1.dist-info/" + name, text)
+    wheel.writestr("greeting-1.dist-info/entry_points.txt", "[console_scripts]\ngreet = greeting:main")
+"#;
+
+const GREETING_SYSTEM: &str = r#"
+python-packages = ["./greeting-1-py3-none-any.whl"]
+prepare = [["python3", "-c", "import greeting"]]
+jobs.migrate.start = ["python3", "-c", "import greeting"]
+roles.api = { start = ["greet"], port = 8080, clients = true }
+roles.worker.start = ["python3", "-c", "import greeting, time; time.sleep(999)"]
+"#;
+
+#[requires("python3")]
+#[test]
+#[ignore = "slow: creates a virtual environment"]
+fn python_packages_reach_roles_jobs_and_commands() {
+    let directory = tempfile::tempdir().unwrap();
+    let here = directory.path();
+    fs::create_dir(here.join("db")).unwrap();
+    fs::write(here.join("db/system.toml"), GREETING_SYSTEM).unwrap();
+    finish(Command::new("python3").args(["-c", GREETING_WHEEL]).current_dir(here)).expect_code(0);
+    let driver = "import greeting, os, urllib.request as r; r.urlopen('http://{api}/')";
+    let run = |arguments: &str, words: &[&str]| {
+        finish(labrys(here, arguments).args(words).env("XDG_CACHE_HOME", here.join("cache")))
+    };
+    let test = |how: &str| {
+        let arguments = format!("{how} --system db --nemesis none --time-limit 1s --seed 1");
+        run(&arguments, &["--", "python3", "-c", driver])
+    };
+    test("test").expect_code(ENVIRONMENT).expect_words(&["labrys system install db"]);
+    run("system install db", &[]).expect_code(0);
+    test("test").expect_code(0);
+    test("sim").expect_code(0);
+}

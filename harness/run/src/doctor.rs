@@ -259,13 +259,15 @@ fn open_files() -> ProbeResult {
 }
 
 fn programs(system: &System) -> ProbeResult {
+    let checked = system.description.check_use(None, false);
+    checked.map_err(|problem| missing(problem, "complete the description"))?;
     match find_programs(system) {
         Ok(found) => {
             Ok(found.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", "))
         }
         Err(error) => Err(missing(
             error.to_string(),
-            system.description.install.as_deref().unwrap_or("install it"),
+            system.first_install_command().as_deref().unwrap_or("install it"),
         )),
     }
 }

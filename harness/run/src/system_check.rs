@@ -111,7 +111,9 @@ impl SystemCheck {
         let workload = self.workload.as_ref().or(description.defaults.workload.as_ref());
         let workload = workload.map_or(default, String::as_str).to_owned();
         system.check_workload(&workload).map_err(|problem| invalid("--workload", problem))?;
-        Ok((system, workload))
+        system.check_use(None, &workload)?;
+        let options = merge_options(Some(self.option.clone()), description.defaults.option.clone());
+        Ok((system.with_options(&options.unwrap_or_default())?, workload))
     }
 
     /// Returns whether all steps work.

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use labrys_catalog::system::{System, find_programs};
+use labrys_catalog::system::{System, find_program, find_programs};
 use labrys_catalog::{compose, load};
 use labrys_config::files::write_file;
 use labrys_config::{ConfigError, NO_WORKLOAD, interrupt};
@@ -61,7 +61,7 @@ enum Command {
     /// Check a description: start the system, use it, kill a node, isolate one, and replay a
     /// simulated run
     Check(CheckArguments),
-    /// Install the driver of a system's client, and a version for `--system NAME@VERSION`
+    /// Install a system's Python packages, and a version for `--system NAME@VERSION`
     Install {
         /// For example, zookeeper or etcd@3.5.1
         #[arg(value_name = "NAME[@VERSION]|PATH")]
@@ -109,7 +109,7 @@ fn list(json: bool) -> Outcome {
         // The installation command, if the system is not installed.
         let missing = match find_programs(&system) {
             Ok(_) => None,
-            Err(_) => Some(system.description.install.clone().unwrap_or_default()),
+            Err(_) => Some(system.first_install_command().unwrap_or_default()),
         };
         let summary = &system.description.summary;
         if !json {
@@ -132,19 +132,26 @@ pub fn run(arguments: Arguments) -> Outcome {
     match arguments.command {
         Command::List { json } => list(json),
         Command::Bugs(arguments) => bugs::run(&arguments),
-        Command::Show { system } => show(&load::find(&system).map_err(Failure::usage)?),
+        Command::Show { system } => show(&with_defaults(&system)?),
         Command::Install { system } => {
-            let program = load::install(&system).map_err(|error| match error {
+            let system = load::install(&system).map_err(|error| match error {
                 // The installer failed. Every other error means that the system's name or version
                 // is wrong.
                 ConfigError::Install(_) => Failure::environment(error),
                 _ => Failure::usage(error),
             })?;
-            println!("{}", program.display());
+            match find_programs(&system).and_then(|_| find_program(&system)) {
+                Ok(program) => println!("{}", program.display()),
+                Err(error) if system.description.python_packages.is_empty() => {
+                    return Err(Failure::environment(error));
+                }
+                // It may be built later, or be needed only on other machines.
+                Err(error) => eprintln!("labrys: note: the packages are installed, but {error}"),
+            }
             Ok(0)
         }
         Command::Pull { system } => {
-            let system = load::find(&system).map_err(Failure::usage)?;
+            let system = with_defaults(&system)?;
             if system.description.images().is_empty() {
                 return Err(Failure::usage(anyhow::anyhow!("`{}` has no images", system.name)));
             }
@@ -161,6 +168,13 @@ pub fn run(arguments: Arguments) -> Outcome {
         Command::New { directory, from } => copy(&from, &directory),
         Command::Check(arguments) => check(arguments),
     }
+}
+
+/// Loads a system as a run without `--option` has it.
+fn with_defaults(name: &str) -> Result<System, Failure> {
+    let system = load::find(name).map_err(Failure::usage)?;
+    let options = system.description.defaults.option.clone().unwrap_or_default();
+    system.with_options(&options).map_err(Failure::usage)
 }
 
 fn show(system: &System) -> Outcome {
@@ -188,6 +202,9 @@ fn show(system: &System) -> Outcome {
         println!("group {}: {}", group.name, group.nodes.join(", "));
     }
     description.images().iter().for_each(|image| println!("image: {image}"));
+    if let Err(problem) = description.check_use(None, true) {
+        println!("cannot be started: {problem}");
+    }
     match find_programs(system) {
         Ok(programs) if programs.is_empty() => {}
         Ok(programs) => {

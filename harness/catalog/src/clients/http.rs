@@ -49,8 +49,8 @@ pub struct Http {
     /// The request that changes `{key}` from `{expected}` to `{new}`. If unset, runs contain no
     /// compare-and-set.
     cas: Option<String>,
-    /// JSON pointer (RFC 6901) to the value in a read's response, e.g. `/node/value`. Empty means
-    /// the whole body.
+    /// JSON pointer (RFC 6901) to the value in a read's response, e.g. `/node/value` or `/{key}`.
+    /// Empty means the whole body.
     #[serde(default)]
     value: String,
     /// Headers of every request.
@@ -111,6 +111,9 @@ impl RegisterProtocol for Http {
         {
             return Err(format!("`{wrong}` in `statuses` is not an HTTP status"));
         }
+        if !self.value.is_empty() && !self.value.starts_with('/') {
+            return Err(format!("`value` must be a JSON pointer. Write `/{}`", self.value));
+        }
         let cas = RegisterOp::CompareAndSet { expected: Value::Int(0), new: Value::Int(0) };
         for op in [RegisterOp::Read, RegisterOp::Write(Value::Int(0)), cas] {
             self.request("localhost", "0", &op)?;
@@ -166,6 +169,7 @@ impl RegisterProtocol for Http {
 
 /// The request to which a response belongs.
 struct Sent<'a> {
+    key: &'a str,
     op: &'a RegisterOp,
     /// The URL, against which a relative `Location` is resolved.
     url: String,
@@ -199,7 +203,8 @@ impl Http {
             request.headers_mut().remove(CONTENT_LENGTH);
         }
         let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
-        let sent = Sent { op, url: format!("http://{}{path}", connection.address), is_retrieval };
+        let url = format!("http://{}{path}", connection.address);
+        let sent = Sent { key, op, url, is_retrieval };
         let response = match connection.requests.send_request(request).await {
             Err(error) if error.is_parse() => return Ok(Response::Unreadable(error.to_string())),
             response => response.map_err(|error| error.to_string())?,
@@ -260,7 +265,7 @@ impl Http {
                      have been cut"
                 ))
             }
-            (Meaning::Ok, RegisterOp::Read) => match self.value_in(body) {
+            (Meaning::Ok, RegisterOp::Read) => match self.value_in(body, sent.key) {
                 Ok(value) => Ok(Response::Done(value)),
                 // Some systems report an ordinary error as JSON with the status 200.
                 Err(why) if serde_json::from_slice::<serde_json::Value>(body).is_ok() => Err(why),
@@ -293,11 +298,14 @@ impl Http {
         }
     }
 
-    fn value_in(&self, body: &[u8]) -> Result<Value, String> {
+    fn value_in(&self, body: &[u8], key: &str) -> Result<Value, String> {
+        let mut variables = Variables::default();
+        variables.set("key", key.replace('~', "~0").replace('/', "~1"));
+        let pointer = variables.fill(&self.value);
         let text = String::from_utf8_lossy(body).trim().to_owned();
         let whole = serde_json::from_slice(text.as_bytes())
             .unwrap_or_else(|_| serde_json::Value::String(text.clone()));
-        match whole.pointer(&self.value) {
+        match whole.pointer(&pointer) {
             Some(serde_json::Value::Null) => Ok(Value::Nil),
             Some(serde_json::Value::String(value)) if value.is_empty() => Ok(Value::Nil),
             // The quotes of a whole body are those that were written, or the server's own.
@@ -307,7 +315,7 @@ impl Http {
                 let text = value.to_string();
                 Ok(serde_json::from_slice(text.as_bytes()).unwrap_or_else(|_| decode(&text)))
             }
-            None => Err(format!("`{}` is not in `{}`", self.value, quoted(body))),
+            None => Err(format!("`{pointer}` is not in `{}`", quoted(body))),
         }
     }
 }

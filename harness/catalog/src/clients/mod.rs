@@ -46,7 +46,7 @@ pub(crate) fn protocol_of(
             "unknown protocol `{name}` in `client`. Use {names}, or a command in brackets"
         ));
     };
-    let mut defaults = Variables::default();
+    let mut defaults = Variables::samples(&Variables::names_of(description));
     for (option, described) in &description.options {
         defaults.set(option, described.default.clone().unwrap_or_default());
     }

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use labrys_host::variables_in;
 pub use labrys_testbed::image::THIS_MACHINE;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::Description;
+use super::paths::within_own_directory;
+use super::{Description, Variables, all_options};
 
 /// Settings that override or add to those of an image. All values may contain variables.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -45,6 +45,24 @@ impl Description {
         self.image.iter().chain(of_roles).chain(other_version).map(String::as_str).collect()
     }
 
+    /// Expands the `options` (`NAME=VALUE`) and the defaults of the others in the names of images,
+    /// and in `upgrade-to`.
+    pub fn choose_images(&mut self, options: &[String]) -> Result<(), String> {
+        let mut variables = Variables::default();
+        for (name, value) in all_options(self, options)? {
+            variables.set(&name, value);
+        }
+        let roles = self.roles.values_mut().chain(self.jobs.values_mut());
+        let images = roles.map(|role| &mut role.image).chain([&mut self.image]);
+        for name in images.chain([&mut self.upgrade_to]).flatten() {
+            *name = variables.fill(name);
+            if let Some(file) = within_own_directory(name) {
+                *name = format!("./{file}");
+            }
+        }
+        Ok(())
+    }
+
     /// Returns whether the nodes need the namespaces of a local run, for images or host names.
     pub fn needs_namespaces(&self) -> bool {
         !self.images().is_empty()
@@ -64,12 +82,9 @@ impl Description {
         let commands = self.health_commands().chain(&self.prepare).chain(&self.form_cluster);
         let inside =
             commands.filter(|line| line.first().is_some_and(|program| program == "{exec}"));
-        let lines = inside.chain([&self.start]).chain(&self.container.entrypoint);
-        lines
-            .flatten()
-            .chain(self.environment.values())
-            .chain(self.files.values())
-            .any(|word| variables_in(word).any(|name| name == "system"))
+        let lines = inside.chain([&self.start]).chain(&self.join).chain(&self.container.entrypoint);
+        let texts = lines.flatten().chain(self.environment.values()).chain(self.files.values());
+        self.variables_behind(&texts.cloned().collect::<Vec<_>>()).contains("system")
     }
 
     /// Returns the files and directories that containers get, relative to the description.

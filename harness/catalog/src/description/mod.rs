@@ -1,7 +1,10 @@
 //! [`Description`]: the contents of a `system.toml`. `docs/systems.md` is the guide for authors.
 
+mod checks;
 mod container;
+mod definitions;
 pub mod oracles;
+mod paths;
 mod question;
 mod restart;
 mod roles;
@@ -9,12 +12,10 @@ mod secrets;
 mod states;
 mod variables;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use labrys_checker::transactions::consistency::Level;
-use labrys_checker::transactions::sessions::Guarantee;
 use labrys_faults::types::Family;
 use labrys_host::Commands;
 use labrys_sort::InsertAll as _;
@@ -23,12 +24,12 @@ use serde::Deserialize;
 
 pub use self::container::{ContainerOptions, THIS_MACHINE};
 use self::oracles::LogPatterns;
+pub(crate) use self::paths::OWN_DIRECTORY;
 pub use self::question::{Question, Request};
 pub use self::restart::RestartPolicy;
 pub use self::roles::{Member, Role};
 pub use self::states::NamedState;
 pub use self::variables::{OPERATION_VARIABLES, Variables};
-use labrys_checker::is_path;
 use labrys_config::files::parse_toml;
 use labrys_config::{ConfigError, OwnFaults, TestOptions, UserCommands};
 use labrys_workloads::WORKLOADS;
@@ -41,13 +42,17 @@ pub struct Description {
     pub summary: String,
     /// The command that installs the system's programs, shown in error messages.
     pub install: Option<String>,
-    /// The command that starts a node; required unless there is an `image`. Signals go to this
-    /// process, so it must not be a wrapper shell. With an image, it replaces the image's command,
-    /// and so follows the entrypoint.
+    /// The command that starts a node; not needed with an `image`, or for `--attach`. Signals go to
+    /// this process, so it must not be a wrapper shell. With an image, it replaces the image's
+    /// command, and so follows the entrypoint.
     pub start: Vec<String>,
+    /// Arguments that every node gets except the first of its group, such as
+    /// `["--join={first}:{port}"]`. They follow `start`, unless the description has `{join}`
+    /// somewhere. These nodes start once the first accepts connections.
+    pub join: Option<Vec<String>>,
     /// The container image that a node runs, in place of an installed program: a name, or an
     /// archive relative to the description. `this-machine` has the files of this machine,
-    /// read-only.
+    /// read-only. Its only variables are options.
     pub image: Option<String>,
     /// Settings for the image.
     pub container: ContainerOptions,
@@ -61,8 +66,11 @@ pub struct Description {
     pub resolved: crate::compose::Resolved,
     /// Other programs that must be installed.
     pub needs: Vec<String>,
-    /// Directories with programs that are not in `PATH`.
+    /// Directories with programs that are not in `PATH`. They may be relative to the description.
     pub program_directories: Vec<PathBuf>,
+    /// Those of them that are among the description's files.
+    #[serde(skip)]
+    pub own_directories: Vec<PathBuf>,
     /// Additional environment variables of a node.
     pub environment: BTreeMap<String, String>,
     /// The names of your own environment variables that the nodes and jobs get, where they are set.
@@ -71,7 +79,7 @@ pub struct Description {
     /// Options and environment variables whose values must not appear in the files and output of a
     /// run.
     pub secrets: Vec<String>,
-    /// The client port. It is required, except for a role without clients.
+    /// The client port. Only nodes with clients need one. With `--attach`, hosts.toml may have it.
     pub port: u16,
     /// The kinds of nodes, if they differ. The roles then fix the number of nodes.
     pub roles: BTreeMap<String, Role>,
@@ -90,7 +98,8 @@ pub struct Description {
     /// The functions of the workloads that the clients do not implement, such as `cas`. Runs leave
     /// them out.
     pub lacks: Vec<String>,
-    /// Requirements for pip, such as the client's driver. `labrys system install` provides them.
+    /// Requirements for pip, for the nodes, jobs, clients and commands. Paths are relative to the
+    /// description. `labrys system install` provides them.
     pub python_packages: Vec<String>,
     /// The workloads that the clients support: names, or files relative to the description.
     #[serde(default = "register_only")]
@@ -122,7 +131,7 @@ pub struct Description {
     pub other_options: Option<String>,
     /// Variables that join one string per node.
     pub lists: BTreeMap<String, List>,
-    /// Variables that expand to several arguments.
+    /// Variables that expand to several arguments. Within a text, spaces separate them.
     pub words: BTreeMap<String, Vec<String>>,
     /// Arguments that make a node take its clock from the file `{clock-file}`. They are added in
     /// runs with clock faults, which then do not need libfaketime.
@@ -151,8 +160,8 @@ pub struct Description {
     /// Whether the cluster makes progress while one node can send but not receive. Default runs
     /// then include `--inbound-cut`.
     pub tolerates_inbound_cuts: bool,
-    /// Command that prints the system's version, for reports. It runs on this machine; the only
-    /// variable is `{program}`.
+    /// Command that prints the system's version, for reports. It runs on this machine; its
+    /// variables are `{program}` and `{system}`.
     pub version: Option<Vec<String>>,
     /// How to install other versions of the program, selected as `NAME@VERSION`.
     pub versions: Option<Versions>,
@@ -258,6 +267,7 @@ impl TryFrom<toml::Value> for ClientKind {
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct SystemOption {
     /// One line of help.
+    #[serde(default)]
     pub help: String,
     /// The default value.
     pub default: Option<String>,
@@ -397,7 +407,7 @@ impl Description {
     }
 
     /// Returns the node program as written in `start`, or else that of the first role. Empty if all
-    /// nodes run images.
+    /// nodes run images, if there is no `start`, or if its program is a variable.
     pub fn program(&self) -> &str {
         let programs = self.programs();
         match self.start.first() {
@@ -406,7 +416,7 @@ impl Description {
         }
     }
 
-    /// Returns the program of each role that does not run an image.
+    /// Returns the program of each role that does not run an image, unless it is a variable.
     pub(super) fn programs(&self) -> Vec<&str> {
         if self.image.is_some() {
             return Vec::new();
@@ -417,7 +427,13 @@ impl Description {
         if self.roles.is_empty() {
             lines.push(&self.start);
         }
-        lines.into_iter().filter_map(|line| line.first()).map(String::as_str).collect()
+        let programs = lines.into_iter().filter_map(|line| line.first()).map(String::as_str);
+        programs.filter(|program| !varies(program)).collect()
+    }
+
+    /// Returns the first word of `start`, if only a node's variables say which program that is.
+    pub fn variable_program(&self) -> Option<&String> {
+        self.start.first().filter(|program| self.image.is_none() && varies(program))
     }
 
     /// Rejects an unknown option or a disallowed value.
@@ -454,138 +470,6 @@ impl Description {
         self.workloads.iter().any(|name| name == labrys_workloads::register::NAME)
     }
 
-    /// Resolves the paths of workloads, models and faults, which are relative to the description,
-    /// against `directory`.
-    pub fn anchor_paths(&mut self, directory: &Path) {
-        let names = self.workloads.iter_mut().chain(self.models.values_mut());
-        for path in names
-            .chain(&mut self.defaults.workload)
-            .chain(&mut self.defaults.model)
-            .filter(|name| is_path(name))
-        {
-            *path = directory.join(&path).to_string_lossy().into_owned();
-        }
-        let of_defaults = self.defaults.own_faults.iter_mut();
-        for fault in of_defaults.chain([&mut self.own_faults]).flat_map(|all| all.0.values_mut()) {
-            fault.file = directory.join(&fault.file).to_string_lossy().into_owned();
-        }
-    }
-
-    fn check(&self) -> Result<(), String> {
-        if let Some(name) = self
-            .models
-            .keys()
-            .find(|name| is_path(name) || !self.supported_workloads().contains(&name.as_str()))
-        {
-            return Err(format!(
-                "`models`: `{name}` is not a built-in workload that is listed in `workloads`"
-            ));
-        }
-        if self.roles.is_empty() {
-            self.check_node(true)?;
-        }
-        if self.upgrade_to.is_some() && self.image.is_none() && self.program().is_empty() {
-            return Err("`upgrade-to` replaces the `image` at the top of the description, and \
-                        there is none. Move the image of the roles to upgrade there"
-                .to_owned());
-        }
-        if self.exits.removed.as_ref().is_some_and(|text| text.trim().is_empty()) {
-            return Err("`exits.removed` is empty, so every exit with code 0 would count as \
-                        expected. Give the text that a removed node logs"
-                .to_owned());
-        }
-        self.logs.check()?;
-        self.states.iter().try_for_each(|(name, state)| state.check(name))?;
-        self.check_roles()
-    }
-
-    /// Checks the description of one kind of node: a system without roles, or a single role merged
-    /// with the common fields.
-    pub(super) fn check_node(&self, serves_clients: bool) -> Result<(), String> {
-        if self.image.is_none() && self.program().is_empty() {
-            return Err("`start` has no program".to_owned());
-        }
-        if self.image.is_none() && self.container != ContainerOptions::default() {
-            return Err("`container` needs an `image`".to_owned());
-        }
-        if self.port == 0 && serves_clients && self.client != ClientKind::None {
-            return Err(
-                "`port` is missing: the port on which a node accepts connections".to_owned()
-            );
-        }
-        if self.versions.as_ref().is_some_and(|versions| versions.install.is_empty()) {
-            return Err("`versions`: `install` has no program".to_owned());
-        }
-        if let Some(time) = self.failover_time.as_ref()
-            && self.failover(&[]).is_none()
-        {
-            return Err(format!(
-                "`failover-time`: `{time}` is not a duration. Use e.g. `2s`, or the name of an \
-                 option with a default, as in `{{timeout}}ms`"
-            ));
-        }
-        let is_unknown =
-            |level: &&String| Level::named(level).is_none() && Guarantee::named(level).is_none();
-        if let Some(level) = self.consistency.iter().find(is_unknown) {
-            return Err(format!(
-                "`consistency`: unknown isolation level `{level}`. See docs/transactions.md"
-            ));
-        }
-        self.commands(&Variables::default())
-            .map_err(|error| format!("`commands`: {}", error.message()))?;
-        self.container
-            .shared
-            .values()
-            .try_for_each(|name| labrys_sanitize::fs::check_name(name))?;
-        let mut known = Variables::names_of(self);
-        let ContainerOptions { entrypoint, volumes, mounts, copies, .. } = &self.container;
-        let sources = mounts.values().chain(copies.values());
-        let of_container = entrypoint.iter().flatten().chain(volumes).chain(sources);
-        check_variables("container", of_container, &known)?;
-        check_variables("start", &self.start, &known)?;
-        check_variables("host-names", &self.host_names, &known)?;
-        check_variables("logs.files", &self.logs.files, &known)?;
-        self.check_requests(&known)?;
-        for (name, value) in &self.environment {
-            Variables::check_spelling(value, &known)
-                .map_err(|problem| format!("`environment.{name}`: {problem}"))?;
-        }
-        let lines = [
-            ("ready", self.ready.as_ref().and_then(Question::command)),
-            ("leads", self.leads.as_ref().and_then(Question::command)),
-            ("digest", self.digest.as_ref()),
-            ("other-client", self.other_client.as_ref()),
-        ];
-        let given = lines.into_iter().filter_map(|(field, line)| Some((field, line?)));
-        let prepare = self.prepare.iter().map(|line| ("prepare", line));
-        let form_cluster = self.form_cluster.iter().map(|line| ("form-cluster", line));
-        let client = match &self.client {
-            ClientKind::Program(line) => Some(("client", line)),
-            ClientKind::Protocol { .. } | ClientKind::None => None,
-        };
-        for (field, line) in given.chain(prepare).chain(form_cluster).chain(client) {
-            if line.is_empty() {
-                return Err(format!("`{field}`: a command has no program"));
-            }
-            check_variables(field, line, &known)?;
-        }
-        let ClientKind::Protocol { settings, .. } = &self.client else { return Ok(()) };
-        known.extend(OPERATION_VARIABLES.map(str::to_owned));
-        check_variables("client", strings_in(settings), &known)
-    }
-
-    fn check_requests(&self, known: &BTreeSet<String>) -> Result<(), String> {
-        for (field, question) in [("ready", &self.ready), ("leads", &self.leads)] {
-            let Some(Question::Requests(requests)) = question else { continue };
-            for request in requests {
-                check_variables(field, [&request.send], known)?;
-                regex::bytes::Regex::new(&request.expect)
-                    .map_err(|error| format!("`{field}`: {error}"))?;
-            }
-        }
-        Ok(())
-    }
-
     /// Returns the commands among `ready`, `leads` and `digest`.
     pub(super) fn health_commands(&self) -> impl Iterator<Item = &Vec<String>> {
         self.ready.iter().chain(&self.leads).filter_map(Question::command).chain(&self.digest)
@@ -605,18 +489,20 @@ impl Description {
     /// uploaded to remote machines.
     pub fn needs_description_directory(&self) -> bool {
         let roles = self.of_each_role();
-        roles.iter().any(|role| is_among_files(role.program()) || role.mentions("{system}"))
+        let has_own_program = |role: &Description| {
+            is_among_files(role.program())
+                || role.variable_program().is_some_and(|program| program.starts_with("./"))
+        };
+        !self.own_directories.is_empty()
+            || roles.iter().any(|role| has_own_program(role) || role.mentions("{system}"))
     }
 
     /// Returns whether any node keeps files in `{data}`.
     pub fn has_data_directory(&self) -> bool {
         let names_it = |role: &Description| {
             let values = role.files.values().chain(role.environment.values());
-            role.start
-                .iter()
-                .chain(role.words.values().flatten())
-                .chain(values)
-                .any(|word| word.contains("{data}"))
+            let defined = role.definitions().into_values().flatten();
+            role.start.iter().chain(defined).chain(values).any(|word| word.contains("{data}"))
         };
         self.faults.iter().any(|family| matches!(family, Family::Disk | Family::PowerCut))
             || self.of_each_role().iter().any(names_it)
@@ -625,12 +511,17 @@ impl Description {
     /// Returns whether anything that runs on a node has this variable.
     pub(crate) fn mentions(&self, variable: &str) -> bool {
         let single = self.health_commands().chain([&self.start]);
-        let lines =
-            single.chain(&self.prepare).chain(&self.form_cluster).chain(self.words.values());
-        let additions = self.clock_arguments.iter().flatten();
+        let states = self.states.values();
+        let lines = single
+            .chain(&self.prepare)
+            .chain(&self.form_cluster)
+            .chain(&self.clock_arguments)
+            .chain(self.options.values().map(|option| &option.arguments))
+            .chain(states.clone().flat_map(|state| &state.command));
         let mut words = lines
             .flatten()
-            .chain(additions)
+            .chain(self.definitions().into_values().flatten())
+            .chain(states.flat_map(|state| &state.file))
             .chain(self.files.values())
             .chain(self.environment.values());
         words.any(|word| word.contains(variable))
@@ -658,31 +549,9 @@ impl Description {
     }
 }
 
-/// Refuses an unknown variable in the `texts` of a field.
-fn check_variables<'a>(
-    field: &str,
-    texts: impl IntoIterator<Item = &'a String>,
-    known: &BTreeSet<String>,
-) -> Result<(), String> {
-    for text in texts {
-        if let Some(unknown) = Variables::unknown_in(text, known) {
-            let known = known.iter().cloned().collect::<Vec<_>>().join(", ");
-            return Err(format!(
-                "`{field}`: unknown variable `{{{unknown}}}` in `{text}`. Known: {known}. To keep \
-                 the braces, double them"
-            ));
-        }
-    }
-    Ok(())
-}
-
-fn strings_in(value: &toml::Value) -> Vec<&String> {
-    match value {
-        toml::Value::String(text) => vec![text],
-        toml::Value::Array(items) => items.iter().flat_map(strings_in).collect(),
-        toml::Value::Table(fields) => fields.values().flat_map(strings_in).collect(),
-        _ => Vec::new(),
-    }
+/// Returns whether the name of a program depends on the node or the options.
+fn varies(program: &str) -> bool {
+    labrys_host::variables_in(program).any(|name| name != "system")
 }
 
 /// Returns whether a program lies beside the description.

@@ -15,6 +15,9 @@ use regex::{Regex, RegexSet};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::Variables;
+use super::variables::with_any_values;
+
 /// The environment variable that names the output file of the Antithesis SDKs.
 pub const ASSERTIONS_VARIABLE: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";
 /// The name of that file in a node's directory.
@@ -66,6 +69,9 @@ pub struct LogPatterns {
     pub violations: Vec<LogViolation>,
     /// Lines that are never violations, even if another pattern matches them.
     pub allowed: Vec<String>,
+    /// The values of the patterns' variables, by the name of the node.
+    #[serde(skip)]
+    pub variables: BTreeMap<String, Variables>,
 }
 
 /// An entry of `logs.violations`.
@@ -114,21 +120,34 @@ impl LogPatterns {
 
     /// Returns the patterns of all lines that may be violations, in any circumstances.
     pub fn patterns(&self) -> Vec<String> {
-        DEFAULTS.patterns().iter().chain(self.own(false)).cloned().collect()
+        let own = self.own(false).map(|pattern| with_any_values(pattern));
+        DEFAULTS.patterns().iter().cloned().chain(own).collect()
     }
 
-    pub(super) fn check(&self) -> Result<(), String> {
-        let mut patterns = self.own(false).chain(&self.allowed);
-        patterns.try_for_each(|pattern| {
-            Regex::new(pattern).map(drop).map_err(|error| format!("`logs`: {error}"))
-        })
+    /// Returns each of the description's patterns, with its key.
+    pub(super) fn written(&self) -> impl Iterator<Item = (&'static str, &String)> {
+        let violations = self.own(false).map(|pattern| ("logs.violations", pattern));
+        violations.chain(self.allowed.iter().map(|pattern| ("logs.allowed", pattern)))
+    }
+
+    /// Compiles `patterns` for `node`. If its variables are not known, leaves out those with any.
+    fn compile<'p>(
+        &self,
+        patterns: impl Iterator<Item = &'p String>,
+        node: Option<&str>,
+    ) -> Result<RegexSet, regex::Error> {
+        match node.and_then(|node| self.variables.get(node)) {
+            Some(variables) => RegexSet::new(patterns.map(|text| variables.fill_pattern(text))),
+            None => RegexSet::new(patterns.filter(|text| with_any_values(text) == **text)),
+        }
     }
 
     /// Returns a function that tells whether a line may report a violation, depending on its
     /// circumstances.
     pub fn matcher(&self) -> impl Fn(&str) -> bool + use<> {
-        let own = RegexSet::new(self.own(false)).expect("the patterns were checked");
-        let allowed = RegexSet::new(&self.allowed).expect("the patterns were checked");
+        let own = self.own(false).map(|pattern| with_any_values(pattern));
+        let own = RegexSet::new(own).expect("the patterns were checked");
+        let allowed = self.compile(self.allowed.iter(), None).expect("the patterns were checked");
         move |line| (own.is_match(line) || DEFAULTS.is_match(line)) && !allowed.is_match(line)
     }
 
@@ -141,9 +160,14 @@ impl LogPatterns {
         circumstances: &Circumstances,
         age_ms: impl Fn(u64) -> u64,
     ) -> Result<Vec<Observation>, regex::Error> {
-        let always = RegexSet::new(self.own(true))?;
-        let own = RegexSet::new(self.own(circumstances.has_disk_faults))?;
-        let allowed = RegexSet::new(&self.allowed)?;
+        let always = self.compile(self.own(true), Some(node))?;
+        let own = self.compile(self.own(circumstances.has_disk_faults), Some(node))?;
+        let allowed = if self.variables.contains_key(node) {
+            self.compile(self.allowed.iter(), Some(node))?
+        } else {
+            // A line that may be allowed is no evidence.
+            RegexSet::new(self.allowed.iter().map(|pattern| with_any_values(pattern)))?
+        };
         let mut violations = Vec::new();
         let mut offset = 0;
         let mut counts = BTreeMap::new();
@@ -393,7 +417,6 @@ mod tests {
             violations(&patterns, "FATAL: gap\nFATAL in a test\npanic: in a test\n", false, false),
             1
         );
-        assert!(LogPatterns { allowed: vec!["(".to_owned()], ..patterns }.check().is_err());
     }
 
     #[test]

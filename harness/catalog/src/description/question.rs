@@ -37,9 +37,10 @@ pub enum Question {
 pub struct Request {
     /// The port. Default: the one for clients.
     pub port: Option<u16>,
-    /// The text to send.
+    /// The text to send. Default: nothing, for a server that speaks first.
+    #[serde(default)]
     pub send: String,
-    /// A regular expression that must match somewhere in the reply. It has no variables.
+    /// A regular expression that must match somewhere in the reply.
     pub expect: String,
 }
 

@@ -39,6 +39,13 @@ pub struct Role {
     pub clients: bool,
     /// Replaces [`Description::start`] for this role.
     pub start: Option<Vec<String>>,
+    /// Replaces [`Description::join`] for this role.
+    pub join: Option<Vec<String>>,
+    /// Replaces [`Description::install`] for this role.
+    pub install: Option<String>,
+    /// The further programs of its `system`.
+    #[serde(skip)]
+    pub needs: Vec<String>,
     /// Replaces [`Description::restart`] for this role.
     pub restart: Option<RestartPolicy>,
     /// Replaces [`Description::image`] for this role.
@@ -149,14 +156,10 @@ impl Description {
             role.environment =
                 own.environment.into_iter().chain(role.environment.clone()).collect();
             role.order -= i64::from(role.order == 0);
-            self.needs.extend(own.needs);
+            self.needs.extend(own.needs.clone());
+            role.needs = own.needs;
             self.program_directories.extend(own.program_directories);
-            self.install = self
-                .install
-                .take()
-                .into_iter()
-                .chain(own.install)
-                .reduce(|a, b| format!("{a}; {b}"));
+            role.install = role.install.take().or(own.install);
         }
         Ok(())
     }
@@ -257,13 +260,21 @@ impl Description {
             // inherit them.
             (description.image, description.leads, description.digest, description.other_options) =
                 (None, None, None, None);
-            (description.container, description.restart) = Default::default();
+            (description.container, description.restart, description.join) = Default::default();
             description.options.values_mut().for_each(|option| option.arguments.clear());
         }
         description.restart = role.restart.unwrap_or(description.restart);
         description.start = role.start.unwrap_or(description.start);
         description.image = role.image.or(description.image);
+        if description.image.is_none() {
+            // The top-level settings are for the roles that have images.
+            description.container = ContainerOptions::default();
+        }
         description.container = role.container.unwrap_or(description.container);
+        // A text that the roles share may have `{join}`, although only some have arguments for it.
+        let has_join = self.join.is_some() || self.roles.values().any(|role| role.join.is_some());
+        description.join = role.join.or(description.join).or(has_join.then(Vec::new));
+        description.install = role.install.or(description.install);
         description.host_names = role.host_names.unwrap_or(description.host_names);
         description.member_variables = role.variables;
         description.port = role.port.unwrap_or(description.port);
@@ -317,8 +328,12 @@ impl Description {
 
     pub(super) fn check_roles(&self) -> Result<(), String> {
         for (name, job) in &self.jobs {
+            let job = self.of_role(job);
+            if !job.has_command() {
+                return Err(format!("`jobs.{name}`: `start` has no program"));
+            }
             let checked = labrys_sanitize::fs::check_name(name)
-                .and_then(|()| self.of_role(job).check_node(false));
+                .and_then(|()| job.check_command(&Variables::names_of(&job)));
             checked.map_err(|problem| format!("`jobs.{name}`: {problem}"))?;
         }
         for (name, role) in &self.roles {
@@ -344,13 +359,15 @@ impl Description {
                     role.count
                 ));
             }
-            let serves_clients = role.clients || self.roles.values().all(|role| !role.clients);
-            self.of_role(role)
-                .check_node(serves_clients)
-                .map_err(|problem| format!("`roles.{name}`: {problem}"))?;
+        }
+        let members = self.members(0);
+        for (position, of_role) in members.chunk_by(|a, b| a.role == b.role).enumerate() {
+            let member = &of_role[0];
+            member
+                .check(position == 0)
+                .map_err(|problem| format!("`roles.{}`: {problem}", member.role))?;
         }
         self.check_names()?;
-        let members = self.members(0);
         for (name, wanted) in
             self.lists.iter().filter_map(|(name, list)| Some((name, list.role.as_ref()?)))
         {
@@ -372,6 +389,16 @@ impl Description {
 }
 
 impl Member {
+    /// Checks the keys that get the variables of this node.
+    fn check(&self, is_first: bool) -> Result<(), String> {
+        let known = Variables::names_of(&self.description);
+        self.description.check_node(&known)?;
+        if is_first {
+            self.description.check_form_cluster(&known)?;
+        }
+        if self.serves_clients { self.description.check_client(&known) } else { Ok(()) }
+    }
+
     /// Returns whether `name` is its role or its group.
     pub fn is_in(&self, name: &str) -> bool {
         self.role == name || self.group == name
@@ -432,7 +459,8 @@ mod tests {
             ("groups = 2", "[lists.all]\neach = 'x'\nrole = 'shards'", "unknown role `shards`"),
             ("groups = 2", "[defaults]\nnodes = 7", "the roles have 3 nodes"),
         ] {
-            let problem = parse(&ROLES.replace(old, new)).expect_err(expected);
+            let checked = parse(&ROLES.replace(old, new)).and_then(|it| it.check_use(None, true));
+            let problem = checked.expect_err(expected);
             assert!(problem.contains(expected), "{problem}");
         }
     }

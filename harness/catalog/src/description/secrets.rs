@@ -54,13 +54,15 @@ impl Description {
             secrets::register_password("RABBITMQ_DEFAULT_PASS", &password);
         }
         let mut pending = self.client_passwords();
+        let definitions = self.definitions();
         let mut seen = BTreeSet::new();
         while let Some(text) = pending.pop() {
             if variables_in(text).next().is_none() {
                 secrets::register_described_password(&Variables::default().fill(text));
             }
             for name in variables_in(text).filter(|name| seen.insert(*name)) {
-                pending.extend(self.definitions_of(name));
+                let texts = definitions.get(name).into_iter().flatten();
+                pending.extend(texts.map(|text| text.as_str()));
                 let option = self.options.get(name);
                 let mut described = values_in(own_options.clone(), name);
                 described.extend(option.and_then(|option| option.default.as_deref()));
@@ -86,13 +88,6 @@ impl Description {
         });
         let password = settings.get("password").and_then(toml::Value::as_str);
         credentials.chain(password).collect()
-    }
-
-    /// Returns the texts that the variable `name` stands for, if it is a list or a role's.
-    fn definitions_of(&self, name: &str) -> Vec<&str> {
-        let of_roles = self.roles.values().filter_map(|role| role.variables.get(name)).flatten();
-        let of_list = self.lists.get(name).map(|list| &list.each);
-        of_roles.chain(of_list).map(String::as_str).collect()
     }
 
     /// Returns the values of `name` as an option, in the nodes' environment, and in the environment

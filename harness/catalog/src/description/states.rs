@@ -4,6 +4,8 @@ use regex::Regex;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::Variables;
+
 /// Succeeds if its argument, a shell pattern, matches a file.
 const MATCHES_A_FILE: &str = r#"IFS=; set -- $1; test -e "$1""#;
 
@@ -25,18 +27,15 @@ pub struct NamedState {
 impl NamedState {
     pub(super) fn check(&self, name: &str) -> Result<(), String> {
         match (&self.log, &self.file, &self.command) {
-            (Some(pattern), None, None) => {
-                Regex::new(pattern).map(drop).map_err(|error| format!("state `{name}`: {error}"))
-            }
-            (None, Some(_), None) => Ok(()),
+            (Some(_), None, None) | (None, Some(_), None) => Ok(()),
             (None, None, Some(command)) if !command.is_empty() => Ok(()),
             _ => Err(format!("state `{name}` needs exactly one of `log`, `file` and `command`")),
         }
     }
 
-    /// Returns the pattern of log lines, if the state is recognized in the log.
-    pub fn pattern(&self) -> Option<Regex> {
-        Regex::new(self.log.as_ref()?).ok()
+    /// Returns the pattern of a node's log lines, if the state is recognized in the log.
+    pub fn pattern(&self, variables: &Variables) -> Option<Regex> {
+        Regex::new(&variables.fill_pattern(self.log.as_ref()?)).ok()
     }
 
     /// Returns the command that succeeds in this state, unless the state is recognized in the log.
@@ -54,7 +53,7 @@ mod tests {
     fn a_state_needs_exactly_one_valid_way_to_recognize_it() {
         let check = |text: &str| toml::from_str::<NamedState>(text).expect("a table").check("s");
         assert_eq!(check("log = 'sent'"), Ok(()));
-        for text in ["", "log = '('", "log = 'a'\nfile = 'b'", "command = []"] {
+        for text in ["", "log = 'a'\nfile = 'b'", "command = []"] {
             assert!(check(text).is_err_and(|error| error.contains("state `s`")), "{text}");
         }
     }

@@ -8,6 +8,7 @@
 //! | `{group-number}` | its group's number within the role, from 1 |
 //! | `{member}` | its own number within the group, from 1 |
 //! | `{first}` | the IP address of the first node of its group |
+//! | `{join}` | the arguments of `join`; nothing on that first node |
 //! | `{nodes}` | the number of nodes in its group |
 //! | `{majority}` | the size of a majority of its group |
 //! | `{directory}`, `{data}` | its directory, and the directory for its durable data |
@@ -34,13 +35,16 @@
 //! | `{expected}`, `{new}` | the old and new values of a compare-and-set |
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use labrys_history::Value;
 use labrys_host::{expand, variables_in};
 use labrys_sort::InsertAll as _;
 use labrys_workloads::register::RegisterOp;
+use regex::{Captures, Regex};
 
 use super::Description;
+use super::definitions::{JOIN, Order};
 
 const NODE_VARIABLES: [&str; 21] = [
     "role",
@@ -74,6 +78,8 @@ pub const OPERATION_VARIABLES: [&str; 4] = ["key", "value", "expected", "new"];
 pub struct Variables {
     texts: BTreeMap<String, String>,
     words: BTreeMap<String, Vec<String>>,
+    /// The same words, separated by spaces.
+    joined: BTreeMap<String, String>,
 }
 
 impl Variables {
@@ -99,11 +105,42 @@ impl Variables {
         self.texts.insert(name.to_owned(), value.into());
     }
 
-    /// Sets the variables that expand to several arguments. They may use all others, but not one
-    /// another.
+    /// Sets a variable that expands to several arguments: to those of `line`, expanded.
+    pub(super) fn set_line(&mut self, name: &str, line: &[String]) {
+        let words = self.fill_line(line);
+        self.joined.insert(name.to_owned(), words.join(" "));
+        self.words.insert(name.to_owned(), words);
+    }
+
+    /// Sets the variables that expand to several arguments. They may use all others.
     pub fn set_words(&mut self, words: &BTreeMap<String, Vec<String>>) {
-        let fill = |line: &[String]| line.iter().map(|word| self.fill(word)).collect();
-        self.words = words.iter().map(|(name, line)| (name.clone(), fill(line))).insert_all();
+        let definitions = words.iter().map(|(name, line)| (&**name, line.iter().collect()));
+        for name in Order::of(&definitions.collect()).names {
+            self.set_line(name, &words[name]);
+        }
+    }
+
+    /// Returns a plausible value for each of `names`, to check a text before there are nodes.
+    pub(crate) fn samples(names: &BTreeSet<String>) -> Variables {
+        let mut samples = Variables::default();
+        names.iter().for_each(|name| samples.set(name, "1"));
+        samples
+    }
+
+    /// Returns the value of a variable, as it appears within a text.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.texts.get(name).or(self.joined.get(name)).map(String::as_str)
+    }
+
+    pub(super) fn is_built_in(name: &str) -> bool {
+        NODE_VARIABLES.contains(&name)
+    }
+
+    /// Expands the variables in a regular expression, so that each matches exactly its value.
+    pub fn fill_pattern(&self, pattern: &str) -> String {
+        replace_in_pattern(pattern, |name| {
+            regex::escape(self.get(name).unwrap_or(&format!("{{{name}}}")))
+        })
     }
 
     /// Returns the names and values of all variables that expand to one argument.
@@ -117,7 +154,7 @@ impl Variables {
     }
 
     fn fill_text(&self, text: &str, later: &[&str]) -> String {
-        expand(text, later, |name| self.texts.get(name).map(String::as_str))
+        expand(text, later, |name| self.get(name))
     }
 
     /// Expands the variables in a command line. An argument that is nothing but a variable from
@@ -170,6 +207,7 @@ impl Variables {
         own.chain(description.member_variables.keys())
             .cloned()
             .chain(NODE_VARIABLES.map(str::to_owned))
+            .chain(description.join.as_ref().map(|_| JOIN.to_owned()))
             .collect()
     }
 
@@ -196,6 +234,29 @@ impl Variables {
             .find(|name| !known.contains(*name) && !name.contains(['_', '.']))
             .map(str::to_owned)
     }
+}
+
+/// Matches a variable in a regular expression, and captures its name. The first alternatives skip
+/// escapes, some of which have braces, as `\p{Greek}` does.
+static IN_PATTERN: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"\\[pPxuUb]\{[^}]*\}|\\.|\{([A-Za-z][A-Za-z0-9_.-]*)\}").expect("it is valid")
+});
+
+pub(super) fn variables_in_pattern(pattern: &str) -> impl Iterator<Item = &str> {
+    IN_PATTERN.captures_iter(pattern).filter_map(|found| Some(found.get(1)?.as_str()))
+}
+
+/// Returns a regular expression that matches whatever `pattern` matches on any node.
+pub(super) fn with_any_values(pattern: &str) -> String {
+    replace_in_pattern(pattern, |_| ".*".to_owned())
+}
+
+fn replace_in_pattern(pattern: &str, replacement: impl Fn(&str) -> String) -> String {
+    let replace = |found: &Captures<'_>| match found.get(1) {
+        Some(name) => format!("(?:{})", replacement(name.as_str())),
+        None => found[0].to_owned(),
+    };
+    IN_PATTERN.replace_all(pattern, replace).into_owned()
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
-//! Installs the Python packages that a system's client needs (`python-packages`) into a virtual
+//! Installs the Python packages of a system (`python-packages`) into a virtual
 //! environment in the user's cache.
 //!
 //! The environment is named after a hash of the package list. Systems with the same list therefore
 //! share one environment, and a changed list gets a new environment.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use labrys_seed::Seed;
 
@@ -19,17 +19,33 @@ pub(super) fn environment(description: &Description) -> Option<PathBuf> {
     Some(super::cache().join(format!("python-{:016x}", Seed(0).fork(&packages.join(" ")).0)))
 }
 
-/// Changes the description so that `python3` resolves to the virtual environment's interpreter, and
-/// so that a run requires the environment to be installed. Does nothing unless the client is a
-/// program and the description lists packages.
-pub(crate) fn require(description: &mut Description, name: &str) {
-    if !matches!(description.client, ClientKind::Program(_)) {
-        return;
-    }
+/// Returns whether an entry of `needs` stands for the packages.
+pub(crate) fn is_marker(name: &str) -> bool {
+    Path::new(name).starts_with(super::cache()) && Path::new(name).ends_with(MARKER)
+}
+
+/// Puts the environment's programs, among them `python3`, first in the `PATH` of everything that
+/// the system runs.
+pub(super) fn provide(description: &mut Description) {
     let Some(environment) = environment(description) else { return };
     description.program_directories.insert(0, environment.join("bin"));
-    description.needs.push(environment.join(MARKER).to_string_lossy().into_owned());
-    description.install.get_or_insert_with(|| format!("labrys system install {name}"));
+    // The packages may be only for `other-client`, which most workloads do not run.
+    let jobs = description.jobs.values().map(|job| description.of_role(job));
+    let mut parts = description.of_each_role().into_iter().chain(jobs);
+    let has_built_in_client = matches!(description.client, ClientKind::Protocol { .. });
+    let may_be_unused = has_built_in_client && description.other_client.is_some();
+    if !may_be_unused || parts.any(|part| part.mentions("python")) {
+        require(description);
+    }
+}
+
+/// Makes a run fail at once unless the environment is installed.
+pub(super) fn require(description: &mut Description) {
+    let Some(environment) = environment(description) else { return };
+    let marker = environment.join(MARKER).to_string_lossy().into_owned();
+    if !description.needs.contains(&marker) {
+        description.needs.push(marker);
+    }
 }
 
 /// Creates the environment with pip, unless it exists or the description lists no packages.

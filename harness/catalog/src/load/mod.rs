@@ -1,6 +1,6 @@
 //! Finds a system by its name or path, and installs what it needs.
 
-mod drivers;
+pub(crate) mod drivers;
 
 use std::path::{Path, PathBuf};
 
@@ -11,9 +11,9 @@ use labrys_simulator::places::real_path;
 use labrys_workloads::register;
 
 use crate::clients::protocol_of;
-use crate::description::{ClientKind, Description, Variables};
+use crate::description::{ClientKind, Description, OWN_DIRECTORY, Variables};
 use crate::embedded::{DESCRIPTION, DIRECTORIES, ROLE, names, split_version};
-use crate::system::{System, find_program, find_programs};
+use crate::system::System;
 use labrys_testbed::Installed;
 
 /// The description of [`NO_SYSTEM`]: one idle node, on which a command runs.
@@ -83,9 +83,8 @@ pub fn installed(system: &System, directory: &Path) -> Vec<Installed> {
             ..Installed::new(&local, directory).filter(|_| program.starts_with(&local))?
         })
     });
-    let packages = drivers::environment(description)
-        .filter(|local| description.program_directories.contains(&local.join("bin")))
-        .and_then(|local| Installed::new(&local, directory));
+    let packages =
+        drivers::environment(description).and_then(|local| Installed::new(&local, directory));
     let is_required = description.of_each_role().iter().any(|role| role.mentions("python3"));
     version.into_iter().chain(packages.map(|it| Installed { is_required, ..it })).collect()
 }
@@ -105,12 +104,11 @@ fn version_variables(version: &str, directory: &Path) -> Variables {
 }
 
 /// Installs a system's Python packages and, for `NAME@VERSION`, that version, unless they are
-/// already installed. Returns the path of the node program, or an empty path if all nodes run from
-/// container images.
+/// already installed. Returns the system, which may still lack other programs.
 ///
 /// # Errors
-/// An installer failed, or another program that the system needs is missing.
-pub fn install(name: &str) -> Result<PathBuf, ConfigError> {
+/// An installer failed.
+pub fn install(name: &str) -> Result<System, ConfigError> {
     let failed = ConfigError::Install;
     let versioned = split_version(name);
     let system = find_unversioned(versioned.map_or(name, |(plain, _)| plain))?;
@@ -135,10 +133,7 @@ pub fn install(name: &str) -> Result<PathBuf, ConfigError> {
         }
     }
     drivers::install(&system.description).map_err(failed)?;
-    let system = find(name)?;
-    find_programs(&system)
-        .and_then(|_| find_program(&system))
-        .map_err(|error| failed(error.to_string()))
+    find(name)
 }
 
 /// Runs an installer, whose output goes to the terminal.
@@ -213,8 +208,11 @@ fn system(
 ) -> Result<System, ConfigError> {
     // A built-in system has no directory until a run unpacks it, so its paths start with the
     // placeholder `{system}`.
-    description.anchor_paths(if files.is_empty() { &directory } else { Path::new("{system}") });
-    drivers::require(&mut description, name);
+    description.anchor_paths(if files.is_empty() { &directory } else { Path::new(OWN_DIRECTORY) });
+    if files.is_empty() {
+        description.anchor_programs(&directory);
+    }
+    drivers::provide(&mut description);
     let protocol = match &description.client {
         ClientKind::Program(_) | ClientKind::None => None,
         ClientKind::Protocol { name: protocol, settings } => {
@@ -242,7 +240,7 @@ pub fn for_workload(mut system: System, workload: &str) -> System {
     let is_other = !has_registers && workload != NO_WORKLOAD;
     if is_other && let Some(command) = system.description.other_client.take() {
         system.description.client = ClientKind::Program(command);
-        drivers::require(&mut system.description, &system.name);
+        drivers::require(&mut system.description);
     }
     system
 }

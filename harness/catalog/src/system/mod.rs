@@ -10,6 +10,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::{ModelId, is_path};
+use labrys_config::inventory::Machine;
 use labrys_config::{ClockControl, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, invalid};
 use labrys_faults::types::{Condition, Family, Fault, Trigger, TriggerEvent};
 use labrys_host::NodeCommandName;
@@ -130,6 +131,9 @@ impl System {
                 and let your test or fault remove the node first";
             return Err(invalid("spare-nodes", problem));
         }
+        let ports: Vec<_> = config.hosts.machines.iter().map(Machine::client_port).collect();
+        let running = (!config.capabilities().starts_nodes).then(|| &ports[..config.nodes]);
+        self.check_use(running, &config.workload)?;
         if let Some(count) = self.description.node_count().filter(|count| *count != config.nodes) {
             return Err(invalid(
                 "--nodes",
@@ -181,6 +185,23 @@ impl System {
             self.check_trigger(&trigger).map_err(|problem| invalid("--faults", problem))?;
         }
         self.protocol.as_ref().map_or(Ok(()), |protocol| protocol.check(config))
+    }
+
+    /// Refuses a description that lacks a key which this use needs; see
+    /// [`Description::check_use`].
+    pub fn check_use(
+        &self,
+        ports: Option<&[Option<u16>]>,
+        workload: &str,
+    ) -> Result<(), ConfigError> {
+        let checked = self.description.check_use(ports, workload != NO_WORKLOAD);
+        checked.map_err(|problem| invalid("--system", format!("`{}`: {problem}", self.name)))
+    }
+
+    /// Returns the system with the images that these `options` (`NAME=VALUE`) choose.
+    pub fn with_options(mut self, options: &[String]) -> Result<System, ConfigError> {
+        self.description.choose_images(options).map_err(|problem| invalid("--option", problem))?;
+        Ok(self)
     }
 
     fn check_defects(&self, config: &TestConfig) -> Result<(), ConfigError> {

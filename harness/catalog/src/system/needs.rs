@@ -11,6 +11,7 @@ use regex::Regex;
 use super::upload::MODULES;
 use super::{System, find, find_program, is_our_own};
 use crate::description::{ClientKind, Member, is_among_files};
+use crate::load::drivers;
 
 impl System {
     /// Returns the local path of the nodes' program if it is uploaded, and otherwise its name.
@@ -21,7 +22,10 @@ impl System {
         let description = &self.description;
         let names =
             description.programs().into_iter().chain(description.needs.iter().map(String::as_str));
-        for name in names.filter(|name| is_among_files(name) || self.is_run_by_clients(name)) {
+        let is_local = |name: &&str| {
+            is_among_files(name) || drivers::is_marker(name) || self.is_run_by_clients(name)
+        };
+        for name in names.filter(is_local) {
             find(self, name, None)?;
         }
         let name = description.program();
@@ -111,7 +115,7 @@ impl System {
         });
         let mut programs: BTreeSet<_> =
             others.cloned().chain([self.installed_name(role.program())]).collect();
-        programs.retain(|name| !is_our_own(name) && !is_among_files(name));
+        programs.retain(|name| !name.is_empty() && !is_our_own(name) && !is_among_files(name));
 
         let lists = self.description.lists.iter().filter(|(name, list)| {
             // Without roles, a list of the nodes is how they find each other.
@@ -133,7 +137,7 @@ impl System {
         Needs {
             programs,
             program_directories: role.program_directories.clone(),
-            install: self.description.install.clone(),
+            install: role.install.clone(),
             ports,
             client_port: client_port(member),
             peer_ports,

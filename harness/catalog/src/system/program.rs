@@ -4,9 +4,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Result, anyhow};
+use labrys_sanitize::shell;
 use labrys_testbed::process::path_with_system_directories;
 
 use super::System;
+use crate::description::{Description, OWN_DIRECTORY, Role};
+use crate::load::drivers;
+
+/// The command that installs `python-packages`.
+const INSTALL: &str = "labrys system install";
 
 /// How many of the searched paths an error lists, to keep it readable.
 const SHOWN_PLACES: usize = 3;
@@ -44,15 +50,33 @@ pub fn find_other_version(system: &System) -> Result<PathBuf> {
 
 /// Returns the paths of all programs that the description needs, the node program first.
 pub fn find_programs(system: &System) -> Result<Vec<PathBuf>> {
-    let description = &system.description;
-    let others = description
-        .programs()
-        .into_iter()
-        .filter(|name| *name != description.program())
-        .chain(description.needs.iter().map(String::as_str))
-        .map(|name| find(system, name, None));
-    let first = (!description.program().is_empty()).then(|| find_program(system));
-    first.into_iter().chain(others).collect()
+    let names = required(&system.description);
+    let mut paths =
+        names.iter().map(|name| find_chosen(system, name)).collect::<Result<Vec<_>>>()?;
+    let main = names.iter().position(|name| *name == system.description.program());
+    if let Some(main) = main {
+        paths[..=main].rotate_right(1);
+    }
+    Ok(paths)
+}
+
+/// Returns the names of those programs. The Python packages come first, because they may have the
+/// others.
+fn required(description: &Description) -> Vec<&str> {
+    let main = description.program();
+    let (packages, needs): (Vec<&str>, Vec<&str>) =
+        description.needs.iter().map(String::as_str).partition(|name| drivers::is_marker(name));
+    let others = description.programs().into_iter().filter(|name| *name != main);
+    let all = packages.into_iter().chain([main]).chain(others).chain(needs);
+    all.filter(|name| !name.is_empty()).collect()
+}
+
+fn find_chosen(system: &System, name: &str) -> Result<PathBuf> {
+    if name == system.description.program() {
+        find_program(system)
+    } else {
+        find(system, name, None)
+    }
 }
 
 /// Returns the version number in the first line with digits that the description's `version`
@@ -60,7 +84,11 @@ pub fn find_programs(system: &System) -> Result<Vec<PathBuf>> {
 pub fn version(system: &System) -> Option<String> {
     let (name, arguments) = system.description.version.as_ref()?.split_first()?;
     let program = if name == "{program}" { find_program(system) } else { find(system, name, None) };
-    let output = Command::new(program.ok()?).args(arguments).stdin(Stdio::null()).output().ok()?;
+    let main = find_program(system).unwrap_or_default();
+    let fill = |word| system.with_directory(word).replace("{program}", &main.to_string_lossy());
+    let mut command = Command::new(program.ok()?);
+    command.args(arguments.iter().map(|word| fill(word))).current_dir(&system.directory);
+    let output = command.stdin(Stdio::null()).output().ok()?;
     let text = String::from_utf8_lossy(&output.stdout);
     // A later line may have the version of the compiler.
     let line = text.lines().find(|line| line.contains(|c: char| c.is_ascii_digit()))?;
@@ -72,7 +100,8 @@ pub fn version(system: &System) -> Option<String> {
 /// Returns the absolute path of the program `name`, or of `named` if the user has given a path.
 pub fn find(system: &System, name: &str, named: Option<PathBuf>) -> Result<PathBuf> {
     let description = &system.description;
-    let name = &name.replace("{system}", &system.directory.to_string_lossy());
+    let written = name;
+    let name = &system.with_directory(name);
     let path = path_with_system_directories();
     let candidates: Vec<PathBuf> = match named {
         Some(candidate) => vec![candidate],
@@ -93,14 +122,65 @@ pub fn find(system: &System, name: &str, named: Option<PathBuf>) -> Result<PathB
         .iter()
         .find(|candidate| candidate.is_file())
         .and_then(|candidate| std::path::absolute(candidate).ok());
-    found.ok_or_else(|| {
-        let fix = match &description.install {
-            Some(install) => format!("Install it: {install}"),
-            None => "Install it, or add its directory to `program-directories` in the description"
-                .to_owned(),
-        };
-        not_found(name, &candidates, &fix)
-    })
+    found.ok_or_else(|| missing(system, written, &candidates))
+}
+
+/// Returns the error for a missing program, with the advice of the part of the system that runs it.
+fn missing(system: &System, name: &str, candidates: &[PathBuf]) -> anyhow::Error {
+    let description = &system.description;
+    if drivers::is_marker(name) {
+        let fix = system.install_command(name).unwrap_or_default();
+        return anyhow!("the `python-packages` are not installed. Install them: {fix}");
+    }
+    let fix = match system.install_command(name) {
+        Some(install) => format!("Install it: {install}"),
+        None if name.contains('/') => {
+            "Create it, or correct its path in the description".to_owned()
+        }
+        None => "Install it, or add its directory to `program-directories` in the description"
+            .to_owned(),
+    };
+    let error = not_found(&system.with_directory(name), candidates, &fix);
+    match description.role_that_runs(name) {
+        Some((role, _)) => anyhow!("`roles.{role}`: {error}"),
+        None => error,
+    }
+}
+
+impl Description {
+    fn role_that_runs(&self, program: &str) -> Option<(&String, &Role)> {
+        self.roles.iter().find(|(_, role)| {
+            role.start
+                .iter()
+                .filter_map(|line| line.first())
+                .chain(&role.needs)
+                .any(|it| it == program)
+        })
+    }
+}
+
+impl System {
+    /// Returns the command that installs the first of its programs that is missing, if it is known.
+    pub fn first_install_command(&self) -> Option<String> {
+        let is_missing = |name: &&str| find_chosen(self, name).is_err();
+        self.install_command(required(&self.description).into_iter().find(is_missing)?)
+    }
+
+    fn install_command(&self, program: &str) -> Option<String> {
+        let description = &self.description;
+        let of_role =
+            description.role_that_runs(program).and_then(|(_, role)| role.install.clone());
+        let described = of_role.or(description.install.clone());
+        if drivers::is_marker(program) && !described.as_ref().is_some_and(|it| it.contains(INSTALL))
+        {
+            return Some(format!("{INSTALL} {}", shell::word(&self.name)));
+        }
+        described
+    }
+
+    fn with_directory(&self, text: &str) -> String {
+        text.replace(OWN_DIRECTORY, &self.directory.to_string_lossy())
+    }
 }
 
 /// Returns the error for a program that is in none of the `candidates`.

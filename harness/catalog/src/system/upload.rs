@@ -22,6 +22,7 @@ use regex::bytes::Regex;
 use regex::escape;
 
 use super::{System, is_our_own};
+use crate::description::OWN_DIRECTORY;
 
 /// The size limit of an upload, which is held in memory and sent to every machine for every run.
 const MAX_MIB: u64 = 64;
@@ -78,6 +79,9 @@ impl System {
             programs.map(|name| format!("{{system}}/{}", name.trim_start_matches("./"))).collect();
         let mut words = vec![self.text.as_str(), &commands];
         words.extend(own.iter().map(String::as_str));
+        let directories = self.description.program_directories_at(&self.directory, OWN_DIRECTORY);
+        let directories = directories.iter().filter_map(|directory| directory.to_str());
+        words.extend(directories.filter(|directory| directory.starts_with(OWN_DIRECTORY)));
         words.extend(self.files.iter().map(|(name, _)| *name));
         words.extend(config.option.iter().map(String::as_str));
         let selection = Selection::of(&self.directory, words.join("\n") + "\n", &config.hosts)?;

@@ -70,7 +70,8 @@ fn is_applied(name: &str, system: &System) -> bool {
         system.protocol.as_ref().is_some_and(|protocol| protocol.client_options().contains(&name));
     let members = system.description.members(1);
     let mut roles = members.iter().map(|member| &member.description);
-    is_of_protocol || roles.any(|role| is_used(name, &texts_when_attached(role), role))
+    is_of_protocol
+        || roles.any(|role| role.variables_behind(&texts_when_attached(role)).contains(name))
 }
 
 /// Returns the parts of a description that an attached run expands.
@@ -84,7 +85,7 @@ fn texts_when_attached(role: &Description) -> Vec<String> {
         match question {
             Question::Command(words) => texts.extend_from_slice(words),
             Question::Requests(requests) => {
-                texts.extend(requests.iter().map(|request| request.send.clone()));
+                texts.extend(requests.iter().flat_map(|it| [it.send.clone(), it.expect.clone()]));
             }
         }
     }
@@ -92,22 +93,4 @@ fn texts_when_attached(role: &Description) -> Vec<String> {
     texts.extend(role.states.values().filter_map(|state| state.command()).flatten());
     texts.extend_from_slice(&role.logs.files);
     texts
-}
-
-/// Returns whether `texts` have the variable `name`, or one that is defined by it.
-fn is_used(name: &str, texts: &[String], role: &Description) -> bool {
-    let has = |texts: &[String], name: &str| {
-        texts.iter().any(|text| text.contains(&format!("{{{name}}}")))
-    };
-    let words = role.words.iter().map(|(name, words)| (name, &words[..]));
-    let lists = role.lists.iter().map(|(name, list)| (name, std::slice::from_ref(&list.each)));
-    let of_members = role.member_variables.iter().map(|(name, values)| (name, &values[..]));
-    // Each kind of variable may use those that follow it.
-    let mut texts = texts.to_vec();
-    for (variable, definition) in words.chain(lists).chain(of_members) {
-        if has(&texts, variable) {
-            texts.extend_from_slice(definition);
-        }
-    }
-    has(&texts, name)
 }

@@ -48,7 +48,7 @@ pub fn resolve(
     if is_attached {
         attached::check(&config, &system)?;
     }
-    let system = for_workload(system, &config.workload);
+    let system = for_workload(system, &config.workload).with_options(&config.option)?;
     let names = if config.has_machines() {
         config.node_names()
     } else {

@@ -42,6 +42,8 @@ impl ImageNode {
             process.host.write_file(&process.directory.join(file), b"")?;
         }
         for name in self.description.container.shared.values() {
+            let name = self.variables.fill(name);
+            labrys_sanitize::fs::check_name(&name).map_err(anyhow::Error::msg)?;
             labrys_sanitize::fs::create_dir(
                 &PathBuf::from(self.variables.fill("{shared}")).join(name),
             )?;
@@ -168,8 +170,8 @@ impl ImageNode {
             ASSERTION_FILES.map(|file| Mount::in_place(process.directory.join(file), true)),
         );
         mounts.extend(self.description.container.shared.iter().map(|(target, name)| Mount {
-            source: PathBuf::from(self.variables.fill("{shared}")).join(name),
-            target: PathBuf::from("/").join(target),
+            source: PathBuf::from(self.variables.fill("{shared}")).join(self.variables.fill(name)),
+            target: PathBuf::from("/").join(self.variables.fill(target)),
             is_writable: true,
         }));
         if self.description.shares_own_files_with_image() {

@@ -127,7 +127,6 @@ pub(super) fn variables_of(
     settings: &ClusterSettings,
     options: &BTreeMap<String, String>,
 ) -> Vec<Variables> {
-    let description = &system.description;
     let founders = members.len() - settings.spare_nodes;
     let own = |(node, (host, directory)): (usize, &(Arc<dyn Host>, PathBuf))| {
         let mut variables = Variables::default();
@@ -165,38 +164,21 @@ pub(super) fn variables_of(
             ("clock-file", path(&directory.join("clock.json"))),
         ];
         texts.into_iter().for_each(|(name, value)| variables.set(name, value));
-        options.iter().for_each(|(name, value)| variables.set(name, value.clone()));
-        let common = variables.clone();
-        for (name, values) in &member.description.member_variables {
-            variables.set(name, common.fill(&values[node - group[0]]));
-        }
         variables
     };
-    let all: Vec<Variables> = hosts.iter().enumerate().map(own).collect();
-    let with_lists = |(node, own): (usize, &Variables)| {
-        let mut variables = own.clone();
-        for (name, list) in &description.lists {
-            let is_listed = |other: usize| {
-                // A spare knows of the spares before it, which have probably been added.
-                if other >= founders && other > node {
-                    return false;
-                }
-                if list.only_others && other == node {
-                    return false;
-                }
-                if list.only_group && members[other].group != members[node].group {
-                    return false;
-                }
-                list.role.as_ref().is_none_or(|role| members[other].is_in(role))
-            };
-            let others = all.iter().enumerate().filter(|(other, _)| is_listed(*other));
-            let texts: Vec<String> = others.map(|(_, other)| other.fill(&list.each)).collect();
-            variables.set(name, texts.join(&list.separator));
-        }
-        variables.set_words(&description.words);
-        variables
-    };
-    all.iter().enumerate().map(with_lists).collect()
+    let mut all: Vec<Variables> = hosts.iter().enumerate().map(own).collect();
+    system.description.define_variables(members, founders, options, &mut all);
+    all
+}
+
+/// Returns the description's `program-directories` as a node sees them, in the format of `PATH`.
+pub(super) fn search_directories(
+    system: &System,
+    settings: &ClusterSettings,
+    variables: &Variables,
+) -> String {
+    let copy = variables.fill("{system}");
+    settings.node_path(&system.description.program_directories_at(&system.directory, &copy))
 }
 
 /// Returns the arguments that options, clock faults, defects and the protocol add to the start
@@ -211,8 +193,9 @@ pub(super) fn extra_arguments(
     let mut arguments = Vec::new();
     for (name, value) in options {
         let mut variables = variables.clone();
+        let value = variables.get(name).unwrap_or(value).to_owned();
         variables.set("name", name.as_str());
-        variables.set("value", value.as_str());
+        variables.set("value", value);
         match (description.options.get(name), &description.other_options) {
             (Some(option), _) => arguments.extend(variables.fill_line(&option.arguments)),
             (None, Some(other)) => arguments.push(variables.fill(other)),
@@ -261,7 +244,7 @@ pub(super) fn daemon_spec(
 ) -> Result<DaemonSpec, String> {
     let description = &member.description;
     // Put the program directories in `PATH`, for the node's child processes.
-    let directories = settings.node_path(&description.program_directories);
+    let directories = search_directories(system, settings, variables);
     let path = if directories.is_empty() { None } else { std::env::var("PATH").ok() };
     let path = path.map(|path| ("PATH".to_owned(), format!("{directories}:{path}")));
     let mut env: Vec<_> =
@@ -291,13 +274,21 @@ pub(super) fn daemon_spec(
             membership.joiner_args.extend(extra.iter().cloned());
         }
     }
-    let arguments =
-        variables.fill_line(&description.start[usize::from(description.image.is_none())..]);
+    let line = variables.fill_line(&description.start_line());
+    let arguments = line.into_iter().skip(usize::from(description.image.is_none()));
+    let own_program = || match description.variable_program() {
+        Some(_) => {
+            // It may be on another machine, or be made by `prepare`.
+            let name = variables.fill("{program}");
+            let is_here = !settings.remote_programs.contains_key(directory);
+            if is_here { find(system, &name, None).unwrap_or(name.into()) } else { name.into() }
+        }
+        None => program(system, member, directory, settings),
+    };
     let link = version_links(system, member, directory, settings).into_iter().next();
     let spec = DaemonSpec {
-        program: link
-            .map_or_else(|| program(system, member, directory, settings), |(link, _)| link),
-        args: arguments.into_iter().chain(extra.iter().cloned()).collect(),
+        program: link.map_or_else(own_program, |(link, _)| link),
+        args: arguments.chain(extra.iter().cloned()).collect(),
         env,
         // A launcher has its variables in a file.
         passed_variables: if description.image.is_some() {

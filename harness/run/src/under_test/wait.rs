@@ -42,6 +42,16 @@ pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()>
             let due = jobs.extract_if(.., |(_, job)| job.order <= member.order).collect();
             run_jobs(cluster, node, due, within).await?;
         }
+        let follows_first = node > 0
+            && cluster.members[node - 1].group == member.group
+            && (node == 1 || cluster.members[node - 2].group != member.group);
+        if follows_first && member.description.join.as_ref().is_some_and(|join| !join.is_empty()) {
+            // Many servers exit if nobody is there to join. `ready` may need a quorum.
+            wait(cluster, "ready to be joined", within, |_| {
+                cluster.accepts_connections(node - 1..node)
+            })
+            .await?;
+        }
         cluster.set_up(node).await?;
         cluster.start(node).await?;
         if cluster.system.description.one_by_one {

@@ -12,6 +12,7 @@ use labrys_host::{Host, HostError};
 
 use super::Cluster;
 use super::health::CHECK_TIMEOUT;
+use crate::under_test::node::search_directories;
 use crate::under_test::{Readiness, Unhealthy};
 
 /// Timeout for the commands that prepare a node. Generous, because it only has to end a command
@@ -43,8 +44,8 @@ impl Cluster {
 
     /// Expands a command for `node`. Like clients, it runs in the description's directory.
     pub(super) fn line(&self, node: usize, line: &[String]) -> CommandLine {
-        let directories = self.settings.node_path(&self.system.description.program_directories);
         let variables = &self.variables[node];
+        let directories = search_directories(&self.system, &self.settings, variables);
         CommandLine {
             words: variables.fill_line(line),
             directory: variables.fill("{system}"),
@@ -56,7 +57,8 @@ impl Cluster {
     pub(super) fn health_check(&self, node: usize, question: &Question) -> HealthCheck {
         let fill = |request: &Request| Request {
             send: self.variables[node].fill(&request.send),
-            ..request.clone()
+            expect: self.variables[node].fill_pattern(&request.expect),
+            port: request.port,
         };
         match question {
             Question::Command(line) => HealthCheck::Command(

@@ -144,6 +144,13 @@ impl Cluster {
         let mut variables = self.variables[0].clone();
         variables.set("directory", directory.to_string_lossy());
         variables.set("data", data_directory.to_string_lossy());
+        description.define_job_variables(&mut variables);
+        for (name, text) in &job.files {
+            host.write_file(
+                &directory.join(variables.fill(name)),
+                variables.fill(text).as_bytes(),
+            )?;
+        }
         let mut words = variables.fill_line(&description.start);
         let mut environment = environment(&description, &directory, &variables);
         // An image has a command of its own.

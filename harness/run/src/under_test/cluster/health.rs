@@ -173,7 +173,8 @@ impl Cluster {
         let patterns = self.system.description.logs.clone();
         let has_disk_faults = self.settings.disk_faults || self.settings.reboots;
         let tracked = self.with_watcher(Watcher::tracked);
-        let state_patterns = self.state_patterns();
+        let state_patterns: Vec<_> =
+            (0..self.members.len()).map(|node| self.state_patterns(node)).collect();
         let pending = self.blocking(move |processes| {
             let exits_of = |node: usize| {
                 let name = processes.nodes[node].host.name();
@@ -197,7 +198,7 @@ impl Cluster {
                     .iter()
                     .map(|(state, signal)| (state, signal.count))
                     .insert_all();
-                for (state, pattern) in &state_patterns {
+                for (state, pattern) in &state_patterns[node] {
                     counts.insert(state, states::count_matches(pattern, &log));
                 }
                 for (state, count) in counts {
@@ -229,12 +230,12 @@ impl Cluster {
         Ok((self.deduplicate(found), result))
     }
 
-    fn state_patterns(&self) -> Vec<(String, regex::Regex)> {
+    fn state_patterns(&self, node: usize) -> Vec<(String, regex::Regex)> {
         self.system
             .description
             .states
             .iter()
-            .filter_map(|(name, state)| Some((name.clone(), state.pattern()?)))
+            .filter_map(|(name, state)| Some((name.clone(), state.pattern(&self.variables[node])?)))
             .collect()
     }
 
@@ -250,7 +251,7 @@ impl Cluster {
             text.lines().any(&may_be_violation)
                 || observations.any(|seen| matches!(seen, Observation::Invariant { .. }))
         };
-        StateTracker::new(self.state_patterns(), commands.collect(), Box::new(is_suspect))
+        StateTracker::new(self.state_patterns(node), commands.collect(), Box::new(is_suspect))
     }
 
     pub(crate) async fn accepts_connections(&self, nodes: Range<usize>) -> Result<Readiness> {
@@ -309,7 +310,7 @@ impl Cluster {
                 self.group_ranges(),
                 sources,
                 self.settings.clock.is_some(),
-                !self.state_patterns().is_empty(),
+                !self.state_patterns(0).is_empty(),
             );
             (0..self.addresses.len())
                 .for_each(|node| watcher.track(&self.processes, node, self.tracker(node)));

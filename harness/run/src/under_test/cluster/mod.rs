@@ -167,16 +167,20 @@ impl Cluster {
                 .entry(LAUNCH_FAILED.to_string())
                 .or_insert("it could not enter its image".to_owned());
         }
+        let places = places?;
+        let mut system = system.clone();
+        let names = places.iter().map(|place| place.host.name().to_owned());
+        system.description.logs.variables = names.zip(variables.clone()).collect();
         Ok(Cluster {
             processes: Arc::new(Processes {
-                nodes: places?,
+                nodes: places,
                 exits,
                 set_up_at: OnceLock::new(),
                 torn_down_at: OnceLock::new(),
                 intents: super::processes::Intents::default(),
-                long_logs: super::processes::LongLogs::new(system, members.len()),
+                long_logs: super::processes::LongLogs::new(&system, members.len()),
             }),
-            system: system.clone(),
+            system,
             members,
             variables,
             endpoints,
