@@ -4,6 +4,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Result;
 use labrys_catalog::description::Role;
+use labrys_simulator::control;
 use labrys_sort::SharedSort as _;
 use thiserror::Error;
 
@@ -11,8 +12,7 @@ use super::cluster::CHECK_TIMEOUT;
 use super::fresh_keys::ensure_empty;
 use super::{Cluster, Readiness};
 
-/// The bounds of the pause between two checks, which is a quarter of the wait so far. A check may
-/// start a process for each node.
+/// The bounds of the pause between two checks.
 const MIN_PAUSE: Duration = Duration::from_millis(20);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
@@ -177,10 +177,21 @@ where
     loop {
         let timeout =
             (begin.elapsed() * 2).min(within.saturating_sub(begin.elapsed())).max(CHECK_TIMEOUT);
+        let asked = Instant::now();
         let readiness = check(timeout).await?;
         if readiness.is_ok() || begin.elapsed() >= within {
             return Ok(readiness);
         }
-        tokio::time::sleep((begin.elapsed() / 4).clamp(MIN_PAUSE, MAX_PAUSE)).await;
+        tokio::time::sleep(pause(begin.elapsed(), asked.elapsed())).await;
     }
+}
+
+/// Returns the pause before the next check, given how long the wait and the last check have taken.
+///
+/// A check may start a process for each node, and take the CPU from them. So only a cheap one is
+/// repeated soon. In the simulator a pause is free, and a check is not.
+fn pause(waited: Duration, check: Duration) -> Duration {
+    let longest = waited / 4;
+    let pause = if control::is_inside() { longest } else { (waited / 32).max(check * 2) };
+    pause.min(longest).clamp(MIN_PAUSE, MAX_PAUSE)
 }
