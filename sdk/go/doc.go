@@ -9,4 +9,6 @@
 // and draws timelines. Inputs, outputs and states are never serialized, so they can be any values.
 //
 // [Create] starts a recording, for a built-in model or a model in another language. See docs/recording.md.
+//
+// [Run] runs a test on a cluster of your servers, and lets it inject faults. See docs/own-tests.md.
 package labrys

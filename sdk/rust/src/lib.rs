@@ -1,5 +1,7 @@
 #![doc = include_str!("../README.md")]
 
+#[cfg(all(feature = "cluster", unix))]
+pub mod cluster;
 mod explain;
 #[cfg(feature = "formats")]
 pub mod formats;
