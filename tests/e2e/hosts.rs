@@ -626,3 +626,32 @@ fn any_login_shell_and_an_ordinary_configuration_of_ssh_work() {
     machines.write("known_hosts", "");
     machines.run(TEST).expect_code(ENVIRONMENT).expect_words(&["ssh-keyscan -p 2222 10.9.0.1"]);
 }
+
+/// Programs that only `program-directories` finds. One is named by an option.
+const OWN_PROGRAMS: &str = r#"
+program-directories = ["bin"]
+options.binary.default = "idle"
+prepare = [["greet"]]
+join = ["{first}"]
+roles.a = { start = ["idle"], count = 2 }
+roles.b.start = ["{binary}", "chosen"]
+"#;
+
+#[requires("root", "sshd")]
+#[test]
+#[ignore = "slow: a variation of the upload of programs"]
+fn programs_in_directories_of_the_description_reach_the_machines() {
+    let machines = Machines::three();
+    machines.here(
+        "mkdir -p db/bin; cd db/bin; printf '#!/bin/sh\\n' > greet
+         printf '#!/bin/sh\\necho \"started with <$*>\"; exec sleep 999\\n' > idle; chmod +x *",
+    );
+    machines.write("db/system.toml", OWN_PROGRAMS);
+    let test = "test --testbed ssh --hosts hosts.toml --system ./db --workload none --nemesis pause \
+                --time-limit 3s --seed 1 --json";
+    let run = machines.run(test).expect_code(0).run_directory();
+    for (node, arguments) in [("n1", ""), ("n2", "10.9.0.1"), ("n3", "chosen")] {
+        let log = std::fs::read_to_string(run.join(format!("nodes/{node}/db.log"))).unwrap();
+        assert_eq!(log.trim(), format!("started with <{arguments}>"));
+    }
+}

@@ -245,8 +245,15 @@ pub(super) fn daemon_spec(
     let description = &member.description;
     // Put the program directories in `PATH`, for the node's child processes.
     let directories = search_directories(system, settings, variables);
-    let path = if directories.is_empty() { None } else { std::env::var("PATH").ok() };
-    let path = path.map(|path| ("PATH".to_owned(), format!("{directories}:{path}")));
+    let path = if directories.is_empty() {
+        None
+    } else if settings.remote_programs.contains_key(directory) {
+        // The agent appends the `PATH` of its machine.
+        Some(directories)
+    } else {
+        std::env::var("PATH").ok().map(|path| format!("{directories}:{path}"))
+    };
+    let path = path.map(|path| ("PATH".to_owned(), path));
     let mut env: Vec<_> =
         path.into_iter().chain(environment(description, directory, variables)).collect();
     if settings.remote_programs.contains_key(directory) {

@@ -78,6 +78,10 @@ impl LocalHost {
         command.args(&spec.args).env_remove(MARKER_VARIABLE).envs(spec.environment());
         command.current_dir(spec.working_directory()).stdin(Stdio::null()).stdout(out).stderr(err);
         self.enter_before_exec(&mut command, false);
+        // An agent has the `PATH` of its machine. The daemon's own directories come before that.
+        if let (Some(own), Some(of_host)) = (path_in(&spec.env), path_in(&self.environment)) {
+            command.env("PATH", format!("{own}:{of_host}"));
+        }
         make_subreaper(&mut command);
         self.start(&mut command).map_err(failed)
     }
@@ -207,6 +211,10 @@ impl LocalHost {
             tracing::warn!(%error, "cannot spawn a thread to wait for a daemon");
         }
     }
+}
+
+fn path_in(environment: &[(String, String)]) -> Option<&String> {
+    environment.iter().rev().find(|(name, _)| name == "PATH").map(|(_, value)| value)
 }
 
 /// Makes the command's process a subreaper: its orphaned descendants become its own children
