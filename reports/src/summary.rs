@@ -475,13 +475,16 @@ fn tested(out: &mut String, facts: &Facts<'_>) {
     out.push_str(&scope::line("excused", &crate::coverage::excused_errors(facts)));
     out.push_str(&scope::line("late", &crate::coverage::late_passes(facts)));
     out.push_str(&scope::line("simulator", crate::coverage::not_simulated(facts).as_slice()));
-    if !facts.faults.is_empty() {
+    // A fault of the user's own counts once, however many parts it has.
+    let faults: Vec<_> =
+        facts.faults.iter().filter(|fault| fault.within.is_none()).cloned().collect();
+    if !faults.is_empty() {
         let of_kind = |kind: &String| {
-            let faults = facts.faults.iter().filter(|fault| fault.kind() == kind);
-            format!("{} {}", faults.count(), display_name(kind))
+            let count = faults.iter().filter(|fault| fault.kind() == kind).count();
+            (count > 0).then(|| format!("{count} {}", display_name(kind)))
         };
-        let mut line = facts.fault_kinds.iter().map(of_kind).collect::<Vec<_>>().join(", ");
-        line.extend(effects(&facts.faults).map(|effects| format!(" ({effects})")));
+        let mut line = facts.fault_kinds.iter().filter_map(of_kind).collect::<Vec<_>>().join(", ");
+        line.extend(effects(&faults).map(|effects| format!(" ({effects})")));
         out.push_str(&scope::line("faults", &[line]));
     }
 }

@@ -76,6 +76,27 @@ fn named_keys_are_moved_or_refused_unless_the_cluster_is_disposable() {
 
 #[requires("python3")]
 #[test]
+fn an_own_fault_is_refused_before_the_run_unless_the_inventory_provides_what_it_needs() {
+    let cluster = Cluster::start();
+    let file = cluster.directory.path().join("db/system.toml");
+    let description = fs::read_to_string(&file).unwrap();
+    fs::write(file.with_file_name("faults.py"), "def mine(cluster, random): pass").unwrap();
+    for (needs, words) in [
+        ("", "must say what"),
+        (", needs = ['kill']", "`process = "),
+        (", needs = ['restart-empty']", "attached"),
+    ] {
+        let fault = format!("own-faults.mine = {{ file = 'faults.py'{needs} }}");
+        fs::write(&file, format!("{fault}\n{description}")).unwrap();
+        cluster
+            .test("faults = true", "--nemesis mine")
+            .expect_one_clear_error(USAGE, &["`mine`", words]);
+    }
+    assert_eq!(cluster.written(), "");
+}
+
+#[requires("python3")]
+#[test]
 fn a_leads_that_works_on_no_node_is_reported_before_the_run() {
     let cluster = Cluster::start();
     let file = cluster.directory.path().join("db/system.toml");

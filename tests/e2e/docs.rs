@@ -84,6 +84,13 @@ fn blocks<'a>(page: &'a str, language: &'a str) -> impl Iterator<Item = &'a str>
     all_blocks(page).filter(move |(info, _)| *info == language).map(|(_, text)| text)
 }
 
+/// Returns the code block of a page whose info string ends with `file=NAME`.
+pub fn file_of(page: &str, name: &str) -> String {
+    let ending = format!(" file={name}");
+    let block = all_blocks(page).find(|(info, _)| info.ends_with(&ending));
+    format!("{}\n", block.unwrap_or_else(|| panic!("the page has no file {name}")).1)
+}
+
 /// Returns a shell script that does what a reader of the page does.
 ///
 /// A block with an info string such as `toml file=gate.toml` is written to that file, relative to

@@ -97,6 +97,16 @@ fn a_client_is_stopped_at_a_limit() {
 }
 
 #[test]
+fn the_program_of_a_fault_is_stopped_at_a_limit() {
+    let system = format!("own-faults.mine = 'fault'\n{}", system_with_client(":"));
+    for (reply, words) in [(DEEP, "recursion limit"), (ENDLESS, "limit of 16 MiB")] {
+        let files = [("system.toml", &*system), ("fault", &format!("#!/bin/sh\n{reply}"))];
+        let (tested, _) = capped(&files, &TEST.replace("none", "mine"));
+        tested.expect_code(USAGE).expect_words(&["your fault `mine`", words]);
+    }
+}
+
+#[test]
 fn a_login_shell_that_never_stops_printing_is_stopped_at_a_limit() {
     let ssh = format!("#!/bin/sh\ncase \" $* \" in *' -G '*) exit;; esac\n{ENDLESS}");
     let hosts = "hosts = [{ name = 'n1', address = '127.0.0.2' }]";

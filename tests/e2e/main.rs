@@ -30,6 +30,7 @@ mod hosts;
 mod images;
 mod interrupt;
 mod oracles;
+mod own_faults;
 mod pipeline;
 mod power_cuts;
 mod programs;

@@ -435,12 +435,14 @@ fn an_attached_cluster_gets_only_allowed_faults_and_survives() {
     let allowed = "faults = true\n\
         process = { pid = \"cat /run/store.pid\", restart = \"sh /run/start.sh\" }\n";
     machines.write("running.toml", &format!("{allowed}{}", machines.read("hosts.toml")));
-    let faults = "--nemesis partition,pause,kill --nemesis-interval 2s --seed 7";
+    machines.write("faults.py", "def mine(cluster, random): cluster.targets[0].kill()");
+    machines.write("own.toml", "own-faults.mine = { file = 'faults.py', needs = ['kill'] }");
+    let faults = "own.toml --nemesis partition,pause,kill,mine --nemesis-interval 2s --seed 7";
     let test = format!(
         "test --swarm false --attach running.toml {faults} --time-limit 15s --rate 200 --json"
     );
     let run = machines.run(&test).expect_code(0).run_directory();
-    expect_effects(&run, &["partition", "pause", "kill"]);
+    expect_effects(&run, &["partition", "pause", "kill", "own"]);
     machines.expect_clean("faults in a running cluster");
     for number in 1..=COUNT {
         let state =

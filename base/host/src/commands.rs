@@ -262,7 +262,8 @@ mod tests {
         let table: NodeCommand =
             serde_json::from_str(r#"{"run": ["ask", "{address}:7", "{other}"]}"#).unwrap();
         assert_eq!(line, table);
-        let filled = line.filled(&[("address", "10.0.0.1"), ("node", "n1")]);
+        let values = [("address", "10.0.0.1"), ("node", "n1")];
+        let filled = line.expanded(|words| CommandLine(words.to_vec()).filled(&values).0);
         assert_eq!(filled.run.0, ["ask", "10.0.0.1:7", "{other}"]);
         assert_eq!(
             serde_json::from_str::<NodeCommand>(&serde_json::to_string(&line).unwrap()).unwrap(),

@@ -55,16 +55,8 @@ impl Session<'_> {
                 command: NodeCommandName::AnyFailpoint | NodeCommandName::Failpoint(_),
                 ..
             } => ("application-failpoint", settings.failpoints),
-            Fault::Partition(_)
-            | Fault::Pause { .. }
-            | Fault::Kill { .. }
-            | Fault::Network { .. }
-            | Fault::Message { .. }
-            | Fault::Application { .. }
-            | Fault::Membership { .. }
-            | Fault::Resource { .. }
-            | Fault::Restart { .. }
-            | Fault::Own { .. } => return None,
+            // No other fault changes how the nodes are started.
+            _ => return None,
         };
         (!is_prepared).then_some(kind)
     }

@@ -618,24 +618,15 @@ impl<'a> Swarm<'a> {
     fn has_family(&self, family: Family) -> bool {
         let is_on_real_disks = self.given.disk == Some(DiskKind::Ext4);
         let has_real_clocks = self.given.hosts.as_ref().is_some_and(|hosts| hosts.real_clock);
-        let is_supported = match family {
-            Family::Disk | Family::PowerCut => !is_on_real_disks,
-            Family::Clock => !has_real_clocks,
-            Family::Partition
-            | Family::Pause
-            | Family::Kill
-            | Family::Network
-            | Family::Message
-            | Family::Application
-            | Family::Membership
-            | Family::Resource
-            | Family::Restart
-            | Family::Reboot
-            | Family::Own => true,
-        };
+        if is_on_real_disks && matches!(family, Family::Disk | Family::PowerCut) {
+            return false;
+        }
+        if has_real_clocks && family == Family::Clock {
+            return false;
+        }
         let is_tolerated = tables::UNIVERSAL_FAMILIES.contains(&family)
             || self.description.faults.contains(&family);
-        is_supported && is_tolerated && !self.machine.missing.contains(&family)
+        is_tolerated && !self.machine.missing.contains(&family)
     }
 
     /// Returns whether this fault kind is possible on this testbed with this many nodes.

@@ -2,7 +2,9 @@
 
 use std::process::Command;
 
-use labrys_faults::types::{Evidence, Fault, MembershipChange, Outcome, Target, read_schedule};
+use labrys_faults::types::{
+    Evidence, Failure, Fault, MembershipChange, Outcome, Target, read_schedule,
+};
 use labrys_history::{MonotonicClock, Value};
 
 use super::*;

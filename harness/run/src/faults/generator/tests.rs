@@ -1,9 +1,11 @@
 //! Tests of the generator, on a virtual clock.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Mutex;
 
+use labrys_checker::observer::Observation;
 use labrys_config::TestOptions;
 use labrys_faults::types::{Condition, Fault, PointAction, Target, Trigger, TriggerEvent};
 use labrys_history::Value;
@@ -459,7 +461,7 @@ fn a_late_sequence_is_completed_if_it_has_begun() {
         let threads = Threads::new(1, Seed(1));
         if has_begun {
             generator.take(&threads.context(0));
-            generator.tally.applied.insert(1);
+            generator.happened.applied.insert(1);
         }
         let late = threads.context(500 * NANOSECONDS_PER_MILLISECOND);
         while let Peek::At(_) = generator.peek(&late) {
@@ -547,7 +549,7 @@ fn the_first_fault_waits_until_each_function_has_been_answered() {
     let mut after = |now_ms: u64, f: &str, kind| {
         let now_ns = now_ms * NANOSECONDS_PER_MILLISECOND;
         let event = Event::new(0, now_ns, Process::Client(0), kind, f, Value::Nil);
-        generator.tally.count(&event, now_ns);
+        generator.update(&threads.context(now_ns), &event);
         generator.peek(&threads.context(now_ns))
     };
     let at = |ms: u64| Peek::At(ms * NANOSECONDS_PER_MILLISECOND);
