@@ -19,8 +19,8 @@ fn config(text: &str) -> TestConfig {
     config
 }
 
-fn kinds(config: &TestConfig) -> Vec<&'static str> {
-    config.fault_kinds().expect("known").iter().map(FaultKind::name).collect()
+fn kinds(config: &TestConfig) -> Vec<String> {
+    config.fault_kinds().expect("known").iter().map(|kind| kind.name().to_owned()).collect()
 }
 
 fn error_of(text: &str) -> String {
