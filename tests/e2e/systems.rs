@@ -644,6 +644,7 @@ options.server.default = "joining-server"
 ready = [{ send = "GET /a HTTP/1.0\r\n\r\n", expect = '"at": "{address}"' }]
 client.http = { read = "GET /{key}", write = "PUT /{key} {value}", value = "/{key}" }
 logs.violations = ['^{first} joined']
+commands.by-name.poke = ["poke"]
 "#;
 
 #[requires("python3")]
@@ -656,9 +657,10 @@ fn nodes_join_the_first_once_it_listens_and_variables_reach_every_key() {
     fs::create_dir(directory.path().join("bin")).unwrap();
     fs::write(&server, JOINING_SERVER).unwrap();
     fs::set_permissions(&server, fs::Permissions::from_mode(0o755)).unwrap();
-    let test = "sim --system . --swarm false --rate 40 --seed 1 --nemesis none --time-limit 2s \
+    let test = "sim --system . --swarm false --rate 40 --seed 1 --time-limit 2s \
                 --concurrency 2 --key-count 1";
-    run(directory.path(), &format!("{test} --nodes 1")).expect_code(0);
+    std::os::unix::fs::symlink("/bin/true", directory.path().join("bin/poke")).unwrap();
+    run(directory.path(), &format!("{test} --nodes 1 --nemesis poke")).expect_code(0);
 
     let idle = format!("{test} --nodes 3 --workload none --nemesis pause");
     run(directory.path(), &idle).expect_code(0);

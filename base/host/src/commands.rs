@@ -86,6 +86,29 @@ pub struct Commands {
     pub membership: Option<Box<MembershipCommands>>,
 }
 
+impl Commands {
+    /// Puts `words` in front of each command line.
+    pub fn prefix(&mut self, words: &[String]) {
+        let mut lines = Vec::new();
+        for NodeCommand { run, undo, verify } in self.by_name.values_mut() {
+            lines.push(run);
+            lines.extend(undo);
+            lines.extend(verify.as_mut().map(|verify| &mut verify.command));
+        }
+        if let Some(FailpointCommands { set, clear, list, .. }) = self.failpoints.as_deref_mut() {
+            lines.extend([set, clear, &mut list.command]);
+        }
+        if let Some(members) = self.membership.as_deref_mut() {
+            lines.extend([&mut members.list, &mut members.identify.command, &mut members.add]);
+            lines.extend([&mut members.promote, &mut members.remove, &mut members.transfer]);
+            lines.push(&mut members.joint);
+        }
+        for CommandLine(line) in lines {
+            line.splice(..0, words.iter().cloned());
+        }
+    }
+}
+
 /// Commands that list and change the cluster's members. The placeholders `{id}` and
 /// `{member-address}` identify a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use labrys_checker::verdict::Validity;
-use labrys_config::files::from_here;
 use labrys_config::run_directory::RunDirectory;
 use labrys_run::control::protocol::Finish;
 use labrys_run::recorded::result::RunResult;
@@ -83,7 +82,8 @@ fn findings(request: &TestRequest, run: &RunResult, has_failed: bool) -> Vec<Str
 
 fn next_steps(request: &TestRequest, switches: &Switches, run: &RunResult) -> Vec<String> {
     let Some(directory) = &run.run_directory else { return Vec::new() };
-    let path = |path: &Path| shell::path(from_here(std::path::absolute(path).unwrap_or_default()));
+    // A runner starts its tests in another directory than the user's.
+    let path = |path: &Path| shell::path(std::path::absolute(path).unwrap_or_default());
     let words: Vec<String> = request.repeat.iter().map(|word| shell::word(word)).collect();
     let simulated = if switches.is_simulated { "LABRYS_SIM=1 " } else { "" };
     let mut lines = Vec::new();

@@ -100,6 +100,15 @@ impl Cluster {
 }
 
 impl CommandLine {
+    /// Returns the words that run the command with the system's programs in `PATH`.
+    pub fn with_programs(self) -> Vec<String> {
+        if self.programs.is_empty() {
+            return self.words;
+        }
+        let start = ["sh", "-c", START, "sh", ".", &self.programs].map(str::to_owned);
+        start.into_iter().chain(self.words).collect()
+    }
+
     /// Runs the command to completion. An error message quotes the command without the shell
     /// wrapper.
     pub fn run(&self, host: &dyn Host, within: Duration) -> Result<(), HostError> {

@@ -233,13 +233,12 @@ impl Cluster {
         mut spec: DaemonSpec,
         commands: &UserCommands,
     ) -> DaemonSpec {
-        let known = &mut spec.commands.get_or_insert_default().by_name;
+        let known = spec.commands.get_or_insert_default();
         for (name, command) in &commands.0 {
-            known.insert(
-                name.clone(),
-                command.expanded(|line| self.variables[node].fill_line(line)),
-            );
+            let command = command.expanded(|line| self.variables[node].fill_line(line));
+            known.by_name.insert(name.clone(), command);
         }
+        known.prefix(&self.line(node, &[]).with_programs());
         spec
     }
 
