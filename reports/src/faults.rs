@@ -52,9 +52,6 @@ pub(crate) fn faults(history: &History) -> Vec<Fault> {
     for (number, fault) in (1..).zip(&mut faults) {
         fault.id.get_or_insert(number);
         fault.cut = fault.cut.iter().map(|(a, b)| (display_name(a), display_name(b))).collect();
-        if fault.what.is_empty() {
-            fault.what.clone_from(&fault.name);
-        }
     }
     faults
 }

@@ -136,7 +136,8 @@ impl FaultEvent {
         Value::fields(fields.into_iter().filter_map(|(name, field)| Some((name, field?))))
     }
 
-    /// Reads an event of the nemesis, ours or Jepsen's. A field of another shape counts as absent.
+    /// Reads an event of the nemesis, as far as it has our fields. One of another shape counts as
+    /// absent.
     #[must_use]
     pub fn read(event: &Event) -> FaultEvent {
         let value = &event.value;
@@ -157,7 +158,7 @@ impl FaultEvent {
                 Some("complete") => Some(Phase::Complete),
                 _ => None,
             },
-            family: Family::Own,
+            family: jepsen::family(&event.f),
             details: FaultDetails {
                 name: get("name").map(Value::unquoted),
                 within: get("within").and_then(number),
@@ -176,10 +177,8 @@ impl FaultEvent {
             },
             error: event.error().or(get("error")).map(Value::unquoted),
         };
-        let name = if read.action.is_some() { &event.f } else { jepsen::read(event, &mut read) };
-        read.family = jepsen::family(name);
-        if name != read.family.name() {
-            read.details.name.get_or_insert_with(|| name.to_owned());
+        if event.f != read.family.name() {
+            read.details.name.get_or_insert_with(|| event.f.to_string());
         }
         read
     }

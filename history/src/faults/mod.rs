@@ -122,7 +122,46 @@ impl RecordedFault {
         sides
     }
 
-    fn add(&mut self, details: FaultDetails, time_ns: u64) {
+    /// Gives it a description, unless Labrys has recorded one.
+    fn describe(&mut self) {
+        if self.id.is_some() && !self.what.is_empty() {
+            return;
+        }
+        let particulars = if !self.cut.is_empty() {
+            self.family = Family::Partition;
+            self.name = self.family.name().to_owned();
+            self.sides().iter().map(|side| side.join(" ")).collect::<Vec<_>>().join(" | ")
+        } else if !self.nodes.is_empty() {
+            self.nodes.join(" ")
+        } else {
+            std::mem::take(&mut self.what)
+        };
+        self.what = format!("{} {particulars}", self.name).trim_end().to_owned();
+    }
+
+    fn add(&mut self, event: &FaultEvent, time_ns: u64) {
+        let is_complete = event.phase != Some(Phase::Invoke);
+        match event.action {
+            Some(Action::Apply) if is_complete && !self.is_applied => {
+                self.applied_ns = time_ns;
+                self.is_applied = event.error.is_none();
+            }
+            Some(Action::Apply) => {}
+            // The fault is still active, and the nemesis will try again.
+            Some(Action::Undo) if event.error.is_some() => self.undo_ns = None,
+            Some(Action::Undo) if !is_complete => self.undo_ns = Some(time_ns),
+            Some(Action::Undo) | None => {
+                self.undo_ns.get_or_insert(time_ns);
+                self.undone_ns = Some(time_ns);
+            }
+        }
+        if let Some(error) = event.error.as_ref().filter(|error| !self.errors.contains(error)) {
+            self.errors.push(error.clone());
+        }
+        self.add_details(event.details.clone(), time_ns);
+    }
+
+    fn add_details(&mut self, details: FaultDetails, time_ns: u64) {
         fn update<T: Default + PartialEq>(known: &mut T, newer: T) {
             if newer != T::default() {
                 *known = newer;
@@ -148,59 +187,42 @@ impl RecordedFault {
     }
 }
 
-/// Returns the faults of a history in the order in which they began. O(n log n).
+/// Returns the faults of a history in the order in which they began.
 #[must_use]
 pub fn faults(history: &History) -> Vec<RecordedFault> {
     let mut faults: Vec<RecordedFault> = Vec::new();
-    // The position of each active fault, by its id or else by its name.
-    let mut active = BTreeMap::new();
+    // The positions of the active faults, by id. Without ids, one step undoes all of a name.
+    let mut active: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for (time_ns, event) in events(history) {
         let key = event.id.ok_or_else(|| (event.family, event.details.name.clone()));
-        let is_first = !active.contains_key(&key);
-        if is_first && event.action == Some(Action::Undo) {
+        let positions = active.entry(key).or_default();
+        if event.action == Some(Action::Undo) {
+            positions.iter().for_each(|position| faults[*position].add(&event, time_ns));
+            positions.retain(|position| faults[*position].undone_ns.is_none());
             continue;
         }
-        let position = *active.entry(key.clone()).or_insert_with(|| {
+        if positions.is_empty() || (event.id.is_none() && event.phase == Some(Phase::Invoke)) {
+            // An undo whose completion is missing has still ended its faults.
+            positions.retain(|position| faults[*position].undo_ns.is_none());
+            positions.push(faults.len());
             faults.push(RecordedFault::beginning(&event, time_ns));
-            faults.len() - 1
-        });
-        let fault = &mut faults[position];
-        let is_complete = match (event.phase, event.id) {
-            (Some(phase), _) => phase == Phase::Complete,
-            (None, Some(_)) => true,
-            // Jepsen records both ends of a step alike.
-            (None, None) if event.action == Some(Action::Undo) => fault.undo_ns.is_some(),
-            (None, None) => !is_first,
-        };
-        match event.action {
-            Some(Action::Apply) if is_complete && !fault.is_applied => {
-                fault.applied_ns = time_ns;
-                fault.is_applied = event.error.is_none();
-            }
-            Some(Action::Apply) => {}
-            // The fault is still active, and the nemesis will try again.
-            Some(Action::Undo) if event.error.is_some() => fault.undo_ns = None,
-            Some(Action::Undo) if !is_complete => fault.undo_ns = Some(time_ns),
-            Some(Action::Undo) => {
-                fault.undo_ns.get_or_insert(time_ns);
-                fault.undone_ns = Some(time_ns);
-            }
-            None => fault.undone_ns = Some(time_ns),
         }
-        if is_complete && fault.undone_ns.is_some() {
-            active.remove(&key);
-        }
-        fault.add(event.details, time_ns);
-        if let Some(error) = event.error.filter(|error| !fault.errors.contains(error)) {
-            fault.errors.push(error);
-        }
+        faults[positions[positions.len() - 1]].add(&event, time_ns);
     }
+    faults.iter_mut().for_each(RecordedFault::describe);
     faults
 }
 
-/// Returns the events of the nemesis, each with its time in nanoseconds.
+/// Returns the events of the nemesis, ours or Jepsen's, each with its time in nanoseconds.
 pub fn events(history: &History) -> impl Iterator<Item = (u64, FaultEvent)> {
-    history.named(Process::NEMESIS).map(|event| (event.time_ns, FaultEvent::read(event)))
+    let mut context = jepsen::Context::of(history);
+    history.named(Process::NEMESIS).map(move |event| {
+        let mut read = FaultEvent::read(event);
+        if read.action.is_none() {
+            context.interpret(event, &mut read);
+        }
+        (event.time_ns, read)
+    })
 }
 
 #[cfg(test)]

@@ -1,5 +1,4 @@
 use super::*;
-use crate::{Event, EventKind, Value};
 
 fn history(events: &[FaultEvent]) -> History {
     let recorded = (0..).zip(events).map(|(index, event)| event.draft().at(index, 10 * index));
@@ -53,16 +52,50 @@ fn a_fault_lasts_until_an_undo_succeeds() {
     assert_eq!(fault.errors, ["busy"]);
 }
 
+/// Reads steps such as `kill ["n1"] -> {"n1" ""}`, each of which takes 1 ns of 10, and returns the
+/// faults with their times.
+fn of_jepsen(steps: &[&str]) -> Vec<String> {
+    let mut text = String::new();
+    for (number, step) in steps.iter().enumerate() {
+        let (f, values) = step.split_once(' ').unwrap_or((step, "nil"));
+        let (argument, result) = values.split_once(" -> ").unwrap_or((values, values));
+        for (time, value) in (10 * number..).zip([argument, result]) {
+            text += &format!(
+                "{{:process :nemesis, :type :info, :f :{f}, :value {value}, :time {time}}}\n"
+            );
+        }
+    }
+    let read = crate::read_bytes(text.as_bytes(), "h.edn", &crate::ReadOptions::default());
+    let describe = |fault: &RecordedFault| {
+        format!("{}: {} {}-{}", fault.kind(), fault.what, fault.began_ns, fault.end_ns(99))
+    };
+    faults(&read.unwrap().history).iter().map(describe).collect()
+}
+
 #[test]
-fn jepsen_start_and_stop_delimit_a_fault() {
-    let names = ["start-partition", "start-partition", "stop-partition", "stop-partition", "bump"];
-    let events = names.iter().zip(1..).map(|(f, time)| {
-        Event::new(time, time, Process::nemesis(), EventKind::Info, *f, Value::Nil)
-    });
-    let found = faults(&History::from_validated(events.collect()));
-    let intervals: Vec<_> =
-        found.iter().map(|fault| (fault.family, fault.began_ns, fault.end_ns(9))).collect();
-    assert_eq!(intervals, [(Family::Partition, 1, 4), (Family::Clock, 5, 5)]);
+fn a_step_of_jepsen_ends_the_faults_that_it_undoes() {
+    let isolate = r#"start nil -> [:isolated {"a" #{"b"}, "b" #{"a"}}]"#;
+    let cases: [(&[&str], &[&str]); 7] = [
+        (
+            &["start-partition :one", "stop-partition", "bump"],
+            &["partition: partition one 0-11", "clock: bump 20-21"],
+        ),
+        (
+            &[r#"kill :one -> {"a" ""}"#, "kill :all", "start :all", "start :all"],
+            &["kill: kill a 0-21", "kill: kill all 10-21"],
+        ),
+        (
+            &["pause-db", "kill-db", "resume-db", "start-db", "kill-db"],
+            &["pause: pause-db 0-21", "kill: kill-db 10-31", "kill: kill-db 40-99"],
+        ),
+        (&[isolate, "stop"], &["partition: partition a | b 0-11"]),
+        (&["kill", "start", "start", "stop"], &["kill: kill 0-11", "nemesis: nemesis 20-31"]),
+        (&["kill", "kill"], &["kill: kill 0-1", "kill: kill 10-11"]),
+        (&[r#"leave "a""#], &["leave: leave a 0-1"]),
+    ];
+    for (steps, expected) in cases {
+        assert_eq!(of_jepsen(steps), expected, "{steps:?}");
+    }
 }
 
 #[test]

@@ -47,8 +47,8 @@ impl Disturbances {
         let steps: Vec<_> = faults::events(history).collect();
         for (position, (time_ns, step)) in steps.iter().enumerate() {
             let to_ns = match step.phase {
+                _ if step.id.is_none() => u64::MAX,
                 Some(Phase::Invoke) => steps.get(position + 1).map_or(u64::MAX, |next| next.0),
-                None if step.id.is_none() => u64::MAX,
                 Some(Phase::Complete) | None => *time_ns,
             };
             periods.push(period(step.family, *time_ns, to_ns));
