@@ -438,10 +438,15 @@ fn node_rows(facts: &Facts<'_>) -> (Vec<Value>, Vec<Interval>) {
             shortened(&span.label, 200),
         ));
     }
-    let rows = nodes.map(
-        |(number, node)| json!({ "name": node.name, "role": node.role, "spans": spans[number] }),
-    );
-    (rows.collect(), excerpt.gaps)
+    let doubts =
+        nodes.clone().flat_map(|(number, node)| node.doubts.iter().map(move |at| (number, *at)));
+    let doubts = Focus::of(facts).closest(doubts, SPANS_LIMIT, |(_, period)| *period);
+    let rows = nodes.map(|(number, node)| {
+        let own = doubts.kept.iter().filter(|(of, _)| *of == number);
+        let doubts: Vec<_> = own.map(|(_, period)| period).collect();
+        json!({ "name": node.name, "role": node.role, "spans": spans[number], "doubts": doubts })
+    });
+    (rows.collect(), [excerpt.gaps, doubts.gaps].concat())
 }
 
 #[cfg(test)]

@@ -171,6 +171,15 @@ pub(crate) fn plural(number: impl Display, noun: &str) -> String {
     format!("{number} {noun}{ending}")
 }
 
+/// Joins the first `limit` of `names`, and counts the others: `a, b and 3 more`.
+pub(crate) fn listed(names: &[String], limit: usize) -> String {
+    let (named, others) = names.split_at(names.len().min(limit));
+    match others.len() {
+        0 => named.join(", "),
+        more => format!("{} and {} more", named.join(", "), count(more)),
+    }
+}
+
 /// Returns `text` on one line without control characters, truncated to `limit` characters.
 ///
 /// Every string from a history, a verdict or a run description must pass through this function or

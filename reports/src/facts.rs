@@ -155,18 +155,17 @@ impl<'a> Facts<'a> {
         if proof.operations.is_empty() && nodes.is_disjoint(&all) { all } else { nodes }
     }
 
-    /// Returns the last power cut before `proof` that has discarded something, and what. Losses on
-    /// `nodes` come first, and each sentence comes once.
+    /// Returns the last power cut before `proof` that has discarded something on `nodes`, and what.
+    /// Each sentence comes once.
     pub fn last_discarded(
         &self,
         proof: &Proof,
         nodes: &BTreeSet<String>,
     ) -> Option<(&Fault, Vec<&(String, String)>)> {
-        let has_discarded = |fault: &&Fault| !fault.discarded.is_empty();
+        let is_involved = |(node, _): &&(String, String)| nodes.contains(&display_name(node));
+        let has_discarded = |fault: &&Fault| fault.discarded.iter().any(|loss| is_involved(&loss));
         let cut = self.faults_during(0, proof.at_ns).into_iter().rfind(has_discarded)?;
-        let (mut losses, others): (Vec<_>, Vec<_>) =
-            cut.discarded.iter().partition(|(node, _)| nodes.contains(&display_name(node)));
-        losses.extend(others);
+        let mut losses: Vec<_> = cut.discarded.iter().filter(is_involved).collect();
         let mut seen = BTreeSet::new();
         losses.retain(|(_, sentence)| seen.insert(sentence));
         Some((cut, losses))

@@ -6,7 +6,7 @@ use labrys_checker::observer::{self, Observation};
 pub(crate) use labrys_history::faults::{Family, RecordedFault as Fault};
 use labrys_history::{Event, History};
 
-use crate::describe::display_name;
+use crate::describe::{clean, display_name};
 
 /// Formats whether a fault took effect: `yes`, `no` or `unknown`.
 pub(crate) fn effect(fault: &Fault) -> &'static str {
@@ -15,6 +15,12 @@ pub(crate) fn effect(fault: &Fault) -> &'static str {
         Some(false) => "no",
         None => "unknown",
     }
+}
+
+/// Describes a fault for a list: in full if that is short, and else by its name.
+pub(crate) fn brief(fault: &Fault) -> String {
+    const LIMIT: usize = 80;
+    if fault.what.chars().count() <= LIMIT { clean(&fault.what) } else { display_name(&fault.name) }
 }
 
 /// Returns whether a fault cuts the power of its nodes as it begins.

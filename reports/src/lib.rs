@@ -43,6 +43,7 @@ mod plots;
 mod proof;
 mod rate;
 pub mod report;
+mod roles;
 pub mod runs;
 pub mod scope;
 pub mod story;

@@ -127,7 +127,17 @@ fn faults(facts: &Facts<'_>) -> Vec<(i64, String)> {
 }
 
 fn observed(facts: &Facts<'_>) -> Vec<(i64, String)> {
+    let mut leading = BTreeSet::new();
     let line = |(event, seen): (&Event, Observation)| {
+        if let Observation::Role { node, leads, ages_ms, .. } = &seen {
+            let has_led = if *leads { !leading.insert(node.clone()) } else { leading.remove(node) };
+            // A follower's term has changed.
+            if !has_led {
+                return None;
+            }
+            let age_ns = ages_ms.map_or(0, |(_, ms)| ms.saturating_mul(1_000_000));
+            return Some((signed(event.time_ns.saturating_sub(age_ns)), describe(event, seen)?));
+        }
         Some((signed(event.time_ns), describe(event, seen)?))
     };
     observations(facts.inputs.history).filter_map(line).collect()

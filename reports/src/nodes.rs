@@ -9,8 +9,10 @@ use labrys_sort::SharedSort as _;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::describe::display_name;
+use crate::excerpt::Interval;
 use crate::facts::Facts;
 use crate::faults::{Family, Fault, Leader};
+use crate::roles::Roles;
 
 /// Maximum number of nodes. An operation on a node beyond this limit is shown as if its node were
 /// unknown.
@@ -57,28 +59,49 @@ pub(crate) struct Node {
     pub role: String,
     /// Sorted by state, then by time.
     pub spans: Vec<Span>,
+    /// The periods in which it may or may not have been the leader.
+    pub doubts: Vec<Interval>,
 }
 
 impl Node {
+    /// Describes the node when it answered `operation`, or else while that was in flight.
+    pub fn describe_for(&self, operation: &Operation) -> String {
+        let from_ns = operation.invoke_time_ns();
+        let to_ns = operation.completion().time_ns().unwrap_or(from_ns);
+        if !operation.is_ok() {
+            return self.describe(from_ns, to_ns);
+        }
+        // The span of a fault includes the steps that begin and end it, in which a node can answer.
+        let can_answer = |span: &&Span| !matches!(span.state, State::Down | State::Paused);
+        self.describe_spans(self.during(to_ns, to_ns).filter(can_answer).collect(), to_ns, to_ns)
+    }
+
     /// Describes the node during an interval: `leader of term 3, cut off from n3 n4 n5, then
     /// down`. Empty if nothing is known.
     pub fn describe(&self, from_ns: u64, to_ns: u64) -> String {
-        let mut spans: Vec<&Span> = self.during(from_ns, to_ns).take(6).collect();
+        self.describe_spans(self.during(from_ns, to_ns).collect(), from_ns, to_ns)
+    }
+
+    fn describe_spans(&self, mut spans: Vec<&Span>, from_ns: u64, to_ns: u64) -> String {
         spans.shared_sort_by_key(|span| span.from_ns.max(from_ns));
+        let last = spans.last().copied();
+        spans.dedup_by_key(|span| &span.label);
+        spans.truncate(6);
         let is_role = |span: &&Span| {
             span.from_ns <= from_ns && matches!(span.state, State::Leader | State::Down)
         };
-        let role = (!self.name.starts_with(&self.role) && !spans.iter().any(is_role))
-            .then(|| self.role.clone());
+        let is_in_doubt = self.doubts.iter().any(|doubt| (doubt.0..doubt.1).contains(&from_ns));
+        let role =
+            (!self.name.starts_with(&self.role) && !is_in_doubt && !spans.iter().any(is_role))
+                .then(|| self.role.clone());
         let label = |span: &&Span| {
             format!("{}{}", if span.from_ns > from_ns { "then " } else { "" }, span.label)
         };
-        let end =
-            spans.last().filter(|span| span.to_ns < to_ns).and_then(|span| match span.state {
-                State::Down => Some("then restarted".to_owned()),
-                State::CutOff => Some("then reconnected".to_owned()),
-                State::Leader | State::Paused => None,
-            });
+        let end = last.filter(|span| span.to_ns < to_ns).and_then(|span| match span.state {
+            State::Down => Some("then restarted".to_owned()),
+            State::CutOff => Some("then reconnected".to_owned()),
+            State::Leader | State::Paused => None,
+        });
         role.into_iter().chain(spans.iter().map(label)).chain(end).collect::<Vec<_>>().join(", ")
     }
 
@@ -115,7 +138,7 @@ impl Nodes {
             .map(|operation| node_field(facts.inputs.history, operation))
             .collect();
         let distinct: BTreeSet<&Value> = served.iter().flatten().copied().collect();
-        let node = |name| Node { name, role: String::new(), spans: Vec::new() };
+        let node = |name| Node { name, role: String::new(), spans: Vec::new(), doubts: Vec::new() };
         let list = names(facts, &distinct).into_iter().map(node);
         let groups = groups(facts.inputs.history);
         let mut nodes = Nodes { list: list.collect(), groups, ..Nodes::default() };
@@ -135,6 +158,17 @@ impl Nodes {
     pub fn leader_changes<'a>(&self, leaders: &'a [Leader]) -> Vec<&'a Leader> {
         let mut led = FxHashSet::default();
         leaders.iter().filter(|leader| !led.insert(self.groups.get(&leader.node))).collect()
+    }
+
+    /// Returns `leaders` without those that were seen only after the leader of a later term.
+    pub fn successors<'a>(&self, leaders: &'a [Leader]) -> Vec<&'a Leader> {
+        let mut newest = FxHashMap::default();
+        let is_newest = |leader: &&Leader| {
+            let term = newest.entry(self.groups.get(&leader.node)).or_insert(leader.term);
+            *term = leader.term.max(*term);
+            *term == leader.term
+        };
+        leaders.iter().filter(is_newest).collect()
     }
 
     /// Returns the node that served the operation at `position`.
@@ -259,7 +293,19 @@ impl Nodes {
 
     fn add_leaders(&mut self, facts: &Facts<'_>) {
         let mut led = BTreeSet::new();
-        for (leader, to_ns) in leaderships(facts) {
+        let Roles { mut leaderships, doubts } = Roles::of(facts.inputs.history, facts.end_ns);
+        if leaderships.is_empty() {
+            // Without samples of the roles, each leadership is assumed to last until the next.
+            let leaders = self.successors(&facts.leaders);
+            let ends = leaders.iter().skip(1).map(|next| next.time_ns).chain([facts.end_ns]);
+            leaderships = leaders.iter().copied().cloned().zip(ends).collect();
+        }
+        for (name, period) in doubts {
+            if let Some(position) = self.position(&name) {
+                self.list[position].doubts.push(period);
+            }
+        }
+        for (leader, to_ns) in leaderships {
             let group = self.groups.get(&leader.node).map(display_name);
             led.insert(group.clone());
             let Some(position) = self.position(&leader.node) else { continue };
@@ -314,26 +360,4 @@ fn names(facts: &Facts<'_>, served: &BTreeSet<&Value>) -> Vec<String> {
     let all = first.iter().map(display_name).chain(others);
     let mut seen = BTreeSet::from([CLIENTS.to_owned()]);
     all.filter(|name| seen.insert(name.clone())).take(NODES_LIMIT).collect()
-}
-
-/// Returns each leadership and its end. `role` events record when a leadership starts and ends. If
-/// the history has no such events, each leadership is assumed to last until the next leader is
-/// observed.
-fn leaderships(facts: &Facts<'_>) -> Vec<(Leader, u64)> {
-    let mut ended = Vec::new();
-    let mut current: BTreeMap<String, Leader> = BTreeMap::new();
-    for (event, seen) in observations(facts.inputs.history) {
-        let Observation::Role { node, leads, term } = seen else { continue };
-        ended.extend(current.remove(&node).map(|leader| (leader, event.time_ns)));
-        if leads {
-            let term = (term > 0).then_some(term);
-            current.insert(node.clone(), Leader { time_ns: event.time_ns, node, term });
-        }
-    }
-    ended.extend(current.into_values().map(|leader| (leader, facts.end_ns)));
-    if !ended.is_empty() {
-        return ended;
-    }
-    let ends = facts.leaders.iter().skip(1).map(|next| next.time_ns).chain([facts.end_ns]);
-    facts.leaders.iter().cloned().zip(ends).collect()
 }

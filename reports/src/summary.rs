@@ -243,7 +243,7 @@ fn statement_lines(out: &mut String, facts: &Facts<'_>, statement: &Statement<'_
 fn earlier_faults(out: &mut String, facts: &Facts<'_>, proof: &Proof, events: &[u64]) {
     let nodes = facts.nodes_of(proof, events);
     let describe = |fault: &Fault| {
-        format!("{} at {:.1} s", shortened(&fault.what, 60), fault.began_ns as f64 / 1e9)
+        format!("{} at {:.1} s", crate::faults::brief(fault), fault.began_ns as f64 / 1e9)
     };
     let earlier: Vec<String> =
         facts.earlier_faults(proof, &nodes).into_iter().map(describe).collect();
@@ -314,8 +314,7 @@ fn served(out: &mut String, facts: &Facts<'_>, proof: &Proof) {
     for shown in &proof.operations {
         let Some(node) = facts.nodes.serving(shown.position) else { continue };
         let operation = &facts.operations[shown.position];
-        let from_ns = operation.invoke_time_ns();
-        let state = node.describe(from_ns, operation.completion().time_ns().unwrap_or(from_ns));
+        let state = node.describe_for(operation);
         let server = if state.is_empty() {
             node.name.clone()
         } else {

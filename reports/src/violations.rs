@@ -1,17 +1,20 @@
 //! Locates a verdict's evidence in the history. The evidence is not verified here.
 
+use std::cmp::Reverse;
+
 use labrys_checker::verdict::{Evidence, NonLinearizable, PartitionVerdict, Validity, Verdict};
 use labrys_history::{Completion, EventKind, History, Operation, Value};
 use labrys_sanitize::text;
+use labrys_sort::SharedSort as _;
 
 use crate::Inputs;
 use crate::describe::{display_key, sentence, shortened};
-use crate::faults::{Fault, during};
+use crate::faults::{Fault, brief, during};
 use crate::proof::Proof;
 
 /// Maximum number of faults that `list_faults` names.
 const FAULTS_NAMED: usize = 5;
-/// Maximum length of an operation's or fault's description, in characters.
+/// Maximum length of an operation's description, in characters.
 const DESCRIPTION_LIMIT: usize = 60;
 
 /// A non-linearizable partition and its location in the history.
@@ -94,21 +97,26 @@ pub(crate) fn faults_before(
     ))
 }
 
-/// Names the first few `faults`: `pause n1, kill n1`. Returns `None` if there are none.
+/// Names the few of `faults` that ended last, and counts the others: `pause n1, kill n1`. Returns `None` if there are none.
 pub(crate) fn list_faults(faults: &[&Fault]) -> Option<String> {
-    let mut counts: Vec<(&str, usize)> = Vec::new();
+    let mut groups: Vec<Vec<&Fault>> = Vec::new();
     for fault in faults {
-        match counts.iter_mut().find(|(what, _)| *what == fault.what) {
-            Some((_, count)) => *count += 1,
-            None => counts.push((&fault.what, 1)),
+        match groups.iter_mut().find(|group| group[0].what == fault.what) {
+            Some(group) => group.push(fault),
+            None => groups.push(vec![fault]),
         }
     }
-    let hidden: usize = counts.iter().skip(FAULTS_NAMED).map(|(_, count)| count).sum();
-    let name = |&(what, count): &(&str, usize)| {
-        let times = if count > 1 { format!(" ({count} times)") } else { String::new() };
-        shortened(what, DESCRIPTION_LIMIT) + &times
+    groups.shared_sort_by_key(|group| {
+        Reverse(group.iter().map(|fault| fault.end_ns(u64::MAX)).max())
+    });
+    let hidden: usize = groups.iter().skip(FAULTS_NAMED).map(Vec::len).sum();
+    groups.truncate(FAULTS_NAMED);
+    groups.shared_sort_by_key(|group| group[0].began_ns);
+    let name = |group: &Vec<&Fault>| match group.len() {
+        1 => brief(group[0]),
+        count => format!("{} ({count} times)", brief(group[0])),
     };
-    let named: Vec<String> = counts.iter().take(FAULTS_NAMED).map(name).collect();
+    let named: Vec<String> = groups.iter().map(name).collect();
     let more = if hidden > 0 { format!(" and {hidden} more") } else { String::new() };
     (!named.is_empty()).then(|| named.join(", ") + &more)
 }

@@ -59,7 +59,12 @@ fn an_interrupted_real_run_is_unknown_and_stays_so_when_it_is_checked_again() {
         wait_for_operations(directory.path());
         let reason = format!("interrupted by SIG{signal}");
         interrupt(child, signal).expect_code(UNKNOWN).expect_words(&[&reason]);
-        assert_eq!(verdict(&directory.path().join("labrys-runs/latest"))["validity"], "unknown");
+        let verdict = verdict(&directory.path().join("labrys-runs/latest"));
+        assert_eq!(verdict["validity"], "unknown");
+        let mut checks = verdict["checks"].as_array().unwrap().iter();
+        assert!(
+            !checks.any(|check| check["checker"] == "recovery" && check["validity"] == "valid")
+        );
         run(directory.path(), "check labrys-runs/latest/history.jsonl")
             .expect_code(UNKNOWN)
             .expect_words(&[&reason]);

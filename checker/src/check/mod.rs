@@ -22,12 +22,12 @@ use labrys_history::{Event, History, Process};
 
 use crate::builtin::declaration::{Declaration, Mode};
 use crate::run::coverage;
-use crate::run::invariants::{Available, add_command_scope, has_commands};
+use crate::run::invariants::{Available, RECOVERY, add_command_scope, has_commands};
 use crate::run::simulator_gap;
 use crate::run::statistics::Statistics;
-use crate::types::checker::{CheckError, Context};
+use crate::types::checker::{CheckError, Checker as _, Context};
 use crate::types::initial::Initial;
-use crate::types::observer::observations;
+use crate::types::observer::{Observation, observations};
 use crate::types::spec::{Availability, CheckSpec};
 use crate::types::verdict::{CheckVerdict, Reading, UnknownKind, Validity, Verdict};
 pub use config::CheckConfig;
@@ -204,6 +204,9 @@ fn check_others(
         let is_black_box = spec.run.as_ref().is_some_and(|run| run.is_black_box);
         config = config.with_run_checkers(history);
         config.checkers.retain(|checker| {
+            if checker.name() == RECOVERY.name() {
+                return !ends_before_recovery(history);
+            }
             let Some(is_input) = inside_of(checker.name()) else { return true };
             // A checker whose observations are absent would pass vacuously.
             !is_black_box && observations(history).any(|(_, seen)| is_input(&seen))
@@ -219,6 +222,21 @@ fn check_others(
         config = config.with(limits);
     }
     run_checkers(&config.checkers, history, context)
+}
+
+/// Returns whether a run was stopped, and says nothing against the system's recovery. It has then
+/// had no time to show that the system works again.
+fn ends_before_recovery(history: &History) -> bool {
+    let mut was_stopped = false;
+    for (_, seen) in observations(history) {
+        if let Observation::Recovery { recovered: false, .. }
+        | Observation::Liveness { passed: false, .. } = seen
+        {
+            return false;
+        }
+        was_stopped |= matches!(seen, Observation::StoppedEarly { .. });
+    }
+    was_stopped
 }
 
 /// A duration of zero, or a percentage that every history meets, disables that limit.

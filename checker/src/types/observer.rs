@@ -38,9 +38,16 @@ pub enum Observation {
     Leader { node: String, term: u64 },
     /// In a system without terms, the node has started to report that it is the leader.
     Primary { node: String },
-    /// The node has started or stopped considering itself the leader. `term` is 0 in a system
-    /// without terms.
-    Role { node: String, leads: bool, term: u64 },
+    /// Whether the node considers itself the leader, or its term, has changed. `term` is 0 in a
+    /// system without terms. `ages_ms` says how long ago the node was last seen as it was before,
+    /// and first seen as it is now. Its role in between is not known.
+    Role {
+        node: String,
+        leads: bool,
+        term: u64,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        ages_ms: Option<(u64, u64)>,
+    },
     /// The digest of the node's state after applying this log index.
     Digest { node: String, applied: u64, digest: String },
     /// The node's process exited. `expected` says whether the harness or the nemesis caused it.

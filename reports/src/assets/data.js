@@ -282,12 +282,15 @@ const Columns = (() => {
   /**
    * Describes a node during an interval, like src/nodes.rs does: `n2: leader of term 3, cut off from n3 n4 n5`.
    * @param {Data} data @param {ClusterNode} node @param {number} from @param {number} to
+   * @param {boolean} answers Whether it has answered then, and so was neither down nor paused.
    */
-  function describeNode(data, node, from, to) {
-    const spans = node.spans.filter(([, begin, end]) => begin <= to && end >= from);
-    const labels = spans.map(([, , , label]) => label);
+  function describeNode(data, node, from, to, answers = false) {
+    const impossible = answers ? ["down", "paused"] : [];
+    const spans = node.spans.filter(([state, begin, end]) => begin <= to && end >= from && !impossible.includes(state));
+    const labels = [...new Set(spans.map(([, , , label]) => label))];
+    const hasRole = node.role && !node.doubts.some(([begin, end]) => begin <= from && from < end);
     if (data.headerGaps.some(([begin, end]) => begin <= to && end >= from)) labels.push("states may be left out here");
-    else if (node.role && !spans.some(([state]) => state === "leader" || state === "down")) labels.unshift(node.role);
+    else if (hasRole && !spans.some(([state]) => state === "leader" || state === "down")) labels.unshift(node.role);
     return labels.length > 0 ? `${node.name}: ${labels.join(", ")}` : node.name;
   }
 
@@ -301,7 +304,9 @@ const Columns = (() => {
     const rows = [["operation", `#${data.index[i]}  ${text(data.label[i])}`]];
     rows.push(["process", String(data.process[i])]);
     const node = data.nodes[data.node[i] - 1];
-    if (node) rows.push(["node", describeNode(data, node, data.start[i], data.end[i] < Infinity ? data.end[i] : data.start[i])]);
+    const end = data.end[i] < Infinity ? data.end[i] : data.start[i];
+    const answers = data.outcome[i] === 0;
+    if (node) rows.push(["node", describeNode(data, node, answers ? end : data.start[i], end, answers)]);
     rows.push(["function", data.functions[data.f[i]]]);
     if (data.key[i] >= 0) rows.push(["key", data.keys[data.key[i]]]);
     if (data.value[i]) rows.push(["argument", text(data.value[i])]);

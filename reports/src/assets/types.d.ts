@@ -38,6 +38,8 @@ interface ClusterNode {
   name: string;
   role: string;
   spans: [state: string, from: number, to: number, label: string][];
+  /** The periods in which it may or may not have been the leader. */
+  doubts: Interval[];
 }
 
 type LogRow = [time: number, source: string, text: string];

@@ -35,7 +35,7 @@ pub(super) fn html(facts: &Facts<'_>, logs: &Logs<'_>, proof: &Proof, events: &[
 }
 
 /// If two nodes of a group were leaders at once while the proof's operations ran, points out the
-/// last interval in which that happened.
+/// last interval in which that happened. Samples on both sides prove each leadership.
 fn two_leaders(facts: &Facts<'_>, proof: &Proof) -> Markup {
     let mut leaderships: Vec<(&str, &Span)> = Vec::new();
     for node in &facts.nodes.list {
@@ -48,7 +48,9 @@ fn two_leaders(facts: &Facts<'_>, proof: &Proof) -> Markup {
         leaderships.iter().enumerate().rev().take(100).find_map(|(position, (new, second))| {
             let group = |node: &str| facts.nodes.groups.get(node);
             let overlaps = |(old, first): &&(&str, &Span)| {
-                old != new && group(old) == group(new) && first.to_ns > second.from_ns
+                old != new
+                    && group(old) == group(new)
+                    && first.to_ns.min(second.to_ns) > second.from_ns
             };
             let (old, first) = leaderships[..position].iter().rev().find(overlaps)?;
             Some((old, new, second.from_ns, first.to_ns.min(second.to_ns)))
@@ -81,7 +83,6 @@ fn operations(facts: &Facts<'_>, proof: &Proof) -> Markup {
                         @for shown in &proof.operations {
                             @let operation = &facts.operations[shown.position];
                             @let from_ns = operation.invoke_time_ns();
-                            @let to_ns = operation.completion().time_ns().unwrap_or(from_ns);
                             @let node = facts.nodes.serving(shown.position);
                             tr.unplaceable[shown.part == Part::Culprit]
                                 data-operation=(operation.invoke_index())
@@ -99,7 +100,7 @@ fn operations(facts: &Facts<'_>, proof: &Proof) -> Markup {
                                     td { @if let Some(node) = node { strong { (node.name) } } }
                                     td {
                                         @if let Some(node) = node {
-                                            (shortened(&node.describe(from_ns, to_ns), 300))
+                                            (shortened(&node.describe_for(operation), 300))
                                         }
                                     }
                                 }

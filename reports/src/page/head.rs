@@ -1,17 +1,21 @@
 //! The header of the page, and the summary that comes first for a valid run.
 
+use std::collections::BTreeSet;
+
 use labrys_checker::observer::{Observation, observations};
 use labrys_checker::verdict::Validity;
 use labrys_sanitize::text;
 use maud::{Markup, html};
 
-use crate::describe::{count, display_name, shortened};
+use crate::describe::{count, display_name, listed, plural, shortened};
 use crate::facts::Facts;
 use crate::faults::effects;
 use crate::summary::{self, milliseconds};
 
 /// Maximum length of a property of the run, in characters.
 const TEXT_LIMIT: usize = 300;
+/// Maximum number of kinds of faults that are named. So many of the longest fit into `TEXT_LIMIT`.
+const KINDS_NAMED: usize = 6;
 
 pub(super) fn header(facts: &Facts<'_>) -> Markup {
     let run = facts.inputs.run;
@@ -75,8 +79,7 @@ pub(crate) fn properties(facts: &Facts<'_>) -> Markup {
     } else {
         format!("{}, {}", run.nodes.len(), run.testbed)
     };
-    let faults =
-        if run.faults.is_empty() && is_run { "none".to_owned() } else { run.faults.join(", ") };
+    let faults = if run.faults.is_empty() && is_run { "none".to_owned() } else { faults(facts) };
     let checks = &facts.inputs.verdict.checks;
     let levels = checks.iter().filter_map(|check| Some(check.levels.as_ref()?.requested.as_str()));
     let properties = [
@@ -98,6 +101,24 @@ pub(crate) fn properties(facts: &Facts<'_>) -> Markup {
     }
 }
 
+/// Names the requested kinds of faults. If those are too many, names the faults that were active,
+/// at the violation if there is one, and counts the rest.
+fn faults(facts: &Facts<'_>) -> String {
+    let requested = &facts.inputs.run.faults;
+    if requested.len() <= KINDS_NAMED {
+        return requested.join(", ");
+    }
+    let leading = facts.leading_statement().map(|first| &first.proof).or(facts.first_proof());
+    let (active, when) = match leading {
+        Some(proof) => (facts.faults_during(proof.from_ns, proof.at_ns), " at the violation"),
+        None => (facts.faults_during(0, u64::MAX), ""),
+    };
+    let names: BTreeSet<_> = active.iter().map(|fault| display_name(&fault.name)).collect();
+    let names: Vec<_> = names.into_iter().collect();
+    let active = if names.is_empty() { "none".to_owned() } else { listed(&names, KINDS_NAMED) };
+    format!("{active}{when}; {} were requested", plural(requested.len(), "kind"))
+}
+
 /// Links to a file of the run. `path` is relative to the report.
 pub(super) fn file_link(path: &str) -> Markup {
     let path = text::line(path);
@@ -112,7 +133,7 @@ pub(crate) fn tile(number: &str, label: &str, detail: &str) -> Markup {
 /// Renders the main numbers of the run, and the situations that it did and did not exercise.
 pub(crate) fn overview(facts: &Facts<'_>) -> Markup {
     let [ok, fail, info] = facts.outcomes();
-    let checks = &facts.inputs.verdict.checks;
+    let checks = crate::scope::checks(facts.inputs.verdict);
     let passed = checks.iter().filter(|check| check.validity == Validity::Valid).count();
     let recovery_ms =
         facts.inputs.verdict.coverage.as_ref().and_then(|coverage| coverage.recovery_ms);
@@ -132,7 +153,7 @@ pub(crate) fn overview(facts: &Facts<'_>) -> Markup {
                 "faults",
                 &effects(&facts.faults).unwrap_or_default(),
             ))
-            @if let Some(last) = facts.leaders.last() {
+            @if let Some(last) = facts.nodes.successors(&facts.leaders).last() {
                 (tile(
                     &count(facts.nodes.leader_changes(&facts.leaders).len()),
                     "leader changes",

@@ -182,6 +182,9 @@ pub(crate) fn faults(facts: &Facts<'_>) -> Markup {
                 @if has_effects { td.(class) { (sign) (effect(fault)) } }
                 td {
                     (shortened(&fault.evidence, TEXT_LIMIT))
+                    @for (node, text) in fault.discarded.iter().chain(&fault.output).take(ROWS_SHOWN) {
+                        p.soft { (display_name(node)) ": " (shortened(text, TEXT_LIMIT)) }
+                    }
                     @for error in &fault.errors { p.error { (shortened(error, TEXT_LIMIT)) } }
                 }
             }
@@ -437,11 +440,13 @@ pub(super) fn observer(facts: &Facts<'_>) -> Markup {
     if !has_observations(facts) {
         return html! {};
     }
-    // For each group and term: when a leader was first seen, and the distinct leaders.
+    // For each group and term, or each change in a system without terms: when a leader was first seen, and the distinct leaders.
     let mut by_term: BTreeMap<_, (u64, Vec<&str>)> = BTreeMap::new();
     for seen in &facts.leaders {
         let group = facts.nodes.groups.get(&seen.node);
-        let (_, nodes) = by_term.entry((group, seen.term)).or_insert((seen.time_ns, Vec::new()));
+        let change = seen.term.is_none().then_some(seen.time_ns);
+        let (_, nodes) =
+            by_term.entry((group, seen.term, change)).or_insert((seen.time_ns, Vec::new()));
         if !nodes.contains(&seen.node.as_str()) {
             nodes.push(&seen.node);
         }
@@ -451,7 +456,7 @@ pub(super) fn observer(facts: &Facts<'_>) -> Markup {
     let rows: Vec<Markup> = terms
         .kept
         .iter()
-        .map(|((group, term), (first_ns, nodes))| {
+        .map(|((group, term, _), (first_ns, nodes))| {
             html! {
                 tr {
                     th scope="row" {

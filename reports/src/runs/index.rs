@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{Group, RunSummary, groups};
 use crate::columns::script_safe;
-use crate::describe::{count, display_name, plural, shortened};
+use crate::describe::{count, display_name, listed, plural, shortened};
 use crate::page::sections::head;
 use crate::page::{document, encoded_path};
 use crate::{ViolationSummary, summary};
@@ -179,7 +179,7 @@ fn row(run: &RunSummary, groups: &[usize], links: Links) -> Value {
         "system": subject(run),
         "testbed": display_name(&run.testbed),
         "workload": display_name(&run.workload),
-        "faults": shortened(&run.faults.join(", "), TEXT_LIMIT),
+        "faults": shortened(&listed(&run.faults, 10), TEXT_LIMIT),
         "duration": run.duration_ms,
         // A string, because JavaScript's numbers cannot represent every 64-bit seed.
         "seed": run.seed.map(|seed| seed.to_string()).unwrap_or_default(),

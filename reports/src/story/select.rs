@@ -562,7 +562,9 @@ impl Selector<'_> {
             }));
         }
         let period_ns = told.iter().map(|step| step.time_ns).min().unwrap_or(0)..=proof.at_ns;
-        let changes = facts.nodes.leader_changes(&facts.leaders);
+        let mut changes = facts.nodes.leader_changes(&facts.leaders);
+        let successors = facts.nodes.successors(&facts.leaders);
+        changes.retain(|change| successors.contains(change));
         for leader in changes
             .iter()
             .rev()

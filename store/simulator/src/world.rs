@@ -441,7 +441,9 @@ impl World {
                 }
                 if leads || was_leader {
                     let node = self.nodes[node].name.clone();
-                    self.record(Observation::Role { node, leads, term: term.0 }.draft());
+                    let role =
+                        Observation::Role { node, leads, term: term.0, ages_ms: Some((0, 0)) };
+                    self.record(role.draft());
                 }
             }
             ReplicaOutput::InvariantBroken { what } => self.invariant_broken(node, what),

@@ -15,6 +15,7 @@ mod node;
 mod offset;
 mod processes;
 mod restart;
+mod roles;
 mod states;
 pub mod trial;
 mod wait;

@@ -19,8 +19,9 @@ use labrys_testbed::process::lock;
 use tokio::task::{JoinError, JoinSet};
 
 use super::changes::Changes;
-use super::offset::ClockOffset;
+use super::offset::{ClockOffset, Uptime};
 use super::processes::last_lines;
+use super::roles::{Roles, Sample};
 use super::states::{self, StateTracker, TrackedState};
 use super::{ClusterSignals, Processes};
 
@@ -83,6 +84,7 @@ struct Shared {
     views: Mutex<Vec<Option<View>>>,
     groups: Vec<GroupState>,
     seen: Mutex<Vec<Observation>>,
+    roles: Mutex<Roles>,
     failure: Mutex<Option<anyhow::Error>>,
     /// The exits already reported, as (node, PID, start time).
     exits_reported: Mutex<BTreeSet<(usize, i32, u64)>>,
@@ -133,6 +135,7 @@ impl Watcher {
             views: Mutex::new(vec![None; names.len()]),
             groups: groups.into_iter().map(group).collect(),
             seen: Mutex::default(),
+            roles: Mutex::default(),
             failure: Mutex::default(),
             exits_reported: Mutex::default(),
         });
@@ -202,15 +205,23 @@ impl Watcher {
 
     /// Takes the observations made since the last call.
     pub(super) fn take_observations(&self) -> Result<Vec<Observation>> {
-        self.take_failure().map(|()| self.take_seen())
+        self.take_failure().map(|()| self.take_new())
     }
 
     pub(super) fn take_failure(&self) -> Result<()> {
         lock(&self.shared.failure).take().map_or(Ok(()), Err)
     }
 
+    /// Takes the last observations, once the nodes are gone.
     pub(super) fn take_seen(&self) -> Vec<Observation> {
-        std::mem::take(&mut *lock(&self.shared.seen))
+        lock(&self.shared.roles).end(Instant::now());
+        self.take_new()
+    }
+
+    fn take_new(&self) -> Vec<Observation> {
+        let mut seen = std::mem::take(&mut *lock(&self.shared.seen));
+        seen.extend(lock(&self.shared.roles).take(Instant::now));
+        seen
     }
 
     /// Records exits that the caller has looked up, skipping duplicates.
@@ -310,9 +321,15 @@ impl Watch {
             }
             let compare_at = self.group().compare_at.load(Ordering::Relaxed);
             let digest_at = (compare_at > self.compared_at).then_some(compare_at);
+            let mut uptime = None;
             if let Some(source) = &mut source {
+                let asked = Instant::now();
                 match source.status(digest_at, TIMEOUT).await {
-                    Ok(status) => self.note(status, digest_at),
+                    Ok(status) => {
+                        let answered = Instant::now();
+                        uptime = status.uptime_ms.map(|ms| Uptime { asked, answered, ms });
+                        self.note(status, digest_at, asked, answered);
+                    }
                     Err(_) => {
                         if let Some(view) = &mut lock(&self.shared.views)[self.node] {
                             view.is_responsive = false;
@@ -328,6 +345,7 @@ impl Watch {
             let found = run_poll(self.processes.nodes[node].host.is_supervised(), poll).await;
             match found {
                 Ok(Ok((exits, assertions))) => {
+                    self.note_clock(uptime, exits.len());
                     self.shared.record_exits(self.node, exits);
                     lock(&self.shared.seen).extend(assertions);
                 }
@@ -341,9 +359,15 @@ impl Watch {
         }
     }
 
-    fn note(&mut self, status: NodeStatus, digest_at: Option<u64>) {
+    /// `exits` counts the node's processes that had exited when `uptime` had been read.
+    fn note_clock(&mut self, uptime: Option<Uptime>, exits: usize) {
+        if let Some(offset_us) = self.clock.as_mut().and_then(|clock| clock.update(uptime, exits)) {
+            lock(&self.shared.seen).push(Observation::Clock { node: self.name.clone(), offset_us });
+        }
+    }
+
+    fn note(&mut self, status: NodeStatus, digest_at: Option<u64>, asked: Instant, at: Instant) {
         let leads = status.leads();
-        let at = Instant::now();
         let applied = status.applied;
         let last = lock(&self.shared.views)[self.node];
         let advanced_at =
@@ -354,11 +378,6 @@ impl Watch {
             Some(View { at, leads, term, applied, log, advanced_at, is_responsive: true });
         self.group().newest_term_led.fetch_max(status.newest_term_led, Ordering::Relaxed);
         let mut seen = Vec::new();
-        let clock = self.clock.as_mut().zip(status.uptime_ms);
-        let offset_us = clock.and_then(|(clock, uptime_ms)| clock.update(at, uptime_ms));
-        seen.extend(
-            offset_us.map(|offset_us| Observation::Clock { node: self.name.clone(), offset_us }),
-        );
         // Include leaderships that ended between polls. Term 0 means that the system has no terms.
         let now = leads.then_some(status.term);
         let led = now.into_iter().chain(status.led_terms).filter(|term| *term > 0);
@@ -375,9 +394,7 @@ impl Watch {
             self.group().changes_of_primary.fetch_add(former.is_some().into(), Ordering::Relaxed);
             seen.push(Observation::Primary { node: self.name.clone() });
         }
-        if last.filter(|last| last.leads).map(|last| last.term) != now {
-            seen.push(Observation::Role { node: self.name.clone(), leads, term });
-        }
+        lock(&self.shared.roles).add(&self.name, Sample { asked, answered: at, leads, term });
         if let (Some(index), Some(found)) = (digest_at, status.digest) {
             seen.push(digest(&self.name, index, found));
             self.compared_at = index;
