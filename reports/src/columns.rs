@@ -19,6 +19,7 @@ use crate::excerpt::{self, FAULTS_LIMIT, Focus, Interval};
 use crate::facts::{Facts, REASON_LIMIT, outcome_index};
 use crate::faults::{Fault, effect};
 use crate::logs::Logs;
+use crate::page::link_name;
 use crate::proof::{Proof, Statement};
 use crate::violations::{Violation, find};
 
@@ -363,6 +364,7 @@ fn violation_row(
     json!({
         "key": key.and_then(|key| keys.get(key).copied()).unwrap_or(-1),
         "title": key.map_or_else(|| "the history".to_owned(), |key| format!("key {key}")),
+        "name": link_name(violation.checker),
         "reason": shortened(&proof.what, REASON_LIMIT),
         "end": violation.shown.at_ns,
         "flag": "not linearizable from here on",
@@ -400,6 +402,7 @@ fn statement_row(
     json!({
         "key": shared.and_then(|key| keys.get(display_key(key).as_str()).copied()).unwrap_or(-1),
         "title": title,
+        "name": link_name(&crate::ViolationSummary::name_of(&statement.id)),
         "reason": shortened(statement.what, 300),
         "end": proof.at_ns,
         "flag": title,

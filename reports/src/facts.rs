@@ -64,6 +64,8 @@ pub(crate) struct Facts<'a> {
     /// The time of the last event.
     pub end_ns: u64,
     pub times: Times,
+    /// Whether the history is still growing.
+    pub is_running: bool,
 }
 
 /// Outcome counts and latencies of one function.
@@ -108,6 +110,7 @@ impl<'a> Facts<'a> {
             operations,
             end_ns,
             times: Times::of(history.events()),
+            is_running: false,
             inputs,
         };
         Facts { nodes: Nodes::of(&facts), ..facts }

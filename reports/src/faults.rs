@@ -55,8 +55,18 @@ pub(crate) struct Leader {
 /// Returns the faults in the order in which they began, with the nodes' names as they are shown.
 pub(crate) fn faults(history: &History) -> Vec<Fault> {
     let mut faults = labrys_history::faults::faults(history);
+    let names: BTreeMap<u64, String> =
+        faults.iter().filter_map(|fault| Some((fault.id?, fault.name.clone()))).collect();
     for (number, fault) in (1..).zip(&mut faults) {
         fault.id.get_or_insert(number);
+        // The effect of some faults is measured only as they are undone.
+        if fault.undone_ns.is_none() && fault.took_effect == Some(false) {
+            fault.took_effect = None;
+            fault.evidence.clear();
+        }
+        if let Some(name) = fault.within.and_then(|id| names.get(&id)) {
+            fault.what += &format!(" (part of {name})");
+        }
         fault.cut = fault.cut.iter().map(|(a, b)| (display_name(a), display_name(b))).collect();
     }
     faults

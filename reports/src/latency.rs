@@ -72,7 +72,10 @@ fn latency_range(points: &[Point]) -> Range<f64> {
     if points.is_empty() {
         return 0.1..100.0;
     }
-    low * 0.7..(high * 1.5).max(low * 20.0)
+    let end = (high * 1.5).max(low * 20.0);
+    // The axis has labels only at powers of ten, and one label would give no scale.
+    let second_power = 10_f64.powf(end.log10().floor() - 1.0);
+    low.min(second_power) * 0.7..end
 }
 
 /// Keeps the slowest point with this outcome in each cell of a grid. Uses the finest grid that
@@ -154,10 +157,14 @@ fn outcome_legend(area: &Area<'_>, points: &[Point]) -> Result<(), Error> {
     Ok(())
 }
 
+fn window_ns(facts: &Facts<'_>) -> u64 {
+    (facts.end_ns / WINDOWS).max(1)
+}
+
 /// Returns one series per quantile: the latency of successful operations in milliseconds, at the
 /// midpoint of each window.
 fn series(facts: &Facts<'_>) -> [Vec<(f64, f64)>; QUANTILES.len()] {
-    let window_ns = (facts.end_ns / WINDOWS).max(1);
+    let window_ns = window_ns(facts);
     let mut windows: BTreeMap<u64, Histogram<u64>> = BTreeMap::new();
     for operation in &facts.operations {
         let Completion::Ok { time_ns, .. } = operation.completion() else { continue };
@@ -180,11 +187,16 @@ fn quantiles(area: &Area<'_>, facts: &Facts<'_>, range: &Range<f64>) -> Result<(
     let panel = Panel { title, label: milliseconds_text, is_bottom: true };
     let mut chart = chart(area, facts, &panel, LogCoord::from(range.clone().log_scale()))?;
     let mut lines = Vec::new();
+    // Between two points that are further apart, some window has no success.
+    let longest_step_s = 1.5 * seconds(window_ns(facts));
     for ((points, (_, name)), colour) in series(facts).into_iter().zip(QUANTILES).zip(LINES) {
         // Mark each point, because a series with only one time window would otherwise be an
         // invisible line of zero length.
         chart.draw_series(points.iter().map(|&at| Circle::new(at, 2, colour.filled())))?;
-        lines.push(Line { name: name.to_owned(), colour, dash: None, points });
+        for stretch in points.chunk_by(|a, b| b.0 - a.0 < longest_step_s) {
+            chart.draw_series(LineSeries::new(stretch.iter().copied(), colour.stroke_width(2)))?;
+        }
+        lines.push(Line { name: name.to_owned(), colour, dash: None, points: Vec::new() });
     }
     draw_lines(area, &mut chart, lines, 96)
 }

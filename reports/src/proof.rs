@@ -8,6 +8,7 @@ use labrys_checker::verdict::{
     Broken, CheckVerdict, Evidence, IsolationAnomaly, MinimalHistory, MinimalOperation,
     NonLinearizable, Validity, Verdict,
 };
+use labrys_checker::violation::ViolationId;
 use labrys_history::{History, Operation};
 use labrys_sort::SharedSort as _;
 
@@ -266,6 +267,7 @@ pub(crate) fn elided(anomaly: &IsolationAnomaly) -> Range<usize> {
 #[derive(Clone, Debug)]
 pub(crate) struct Statement<'a> {
     pub evidence: &'a Evidence,
+    pub id: ViolationId,
     pub what: &'a str,
     pub events: Vec<u64>,
     /// False for an anomaly that the isolation level allows.
@@ -326,6 +328,7 @@ pub(crate) fn statements<'a>(
         proof.from_ns = events.iter().filter_map(start_ns).fold(proof.from_ns, u64::min);
         Some(Statement {
             evidence,
+            id: ViolationId::of_evidence(check, evidence),
             what,
             events,
             is_violation: is_violation(check, evidence),

@@ -6,7 +6,7 @@ use plotters::coord::types::RangedCoordf64;
 use crate::describe::{count, shortened};
 use crate::facts::{Facts, OK, OUTCOMES, outcome_index};
 use crate::plots::{
-    Area, Error, LINES, Line, OUTCOME_COLOURS, Panel, chart, draw_lines, picture, seconds,
+    Area, Error, LINES, Line, OUTCOME_COLOURS, Panel, chart, draw_lines, picture, rounded, seconds,
     seconds_range, step,
 };
 
@@ -25,7 +25,10 @@ pub(crate) fn svg(facts: &Facts<'_>) -> String {
         description,
         |area| {
             let (above, below) = area.split_vertically(PANEL_HEIGHT_PX);
-            let label = |rate: &f64| count(*rate as u64);
+            let label = |rate: &f64| match rounded(*rate) {
+                rate if rate.fract() == 0.0 => count(rate as u64),
+                rate => rate.to_string(),
+            };
             let by_outcomes =
                 Panel { title: "Completions per second, by outcome", label, is_bottom: false };
             let by_functions = Panel {

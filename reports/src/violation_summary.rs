@@ -1,5 +1,6 @@
 //! [`ViolationSummary`]: the violations of a run that are reported as one.
 
+use labrys_checker::violation::ViolationId;
 use serde::{Deserialize, Serialize};
 
 use crate::describe::shortened;
@@ -15,6 +16,9 @@ pub struct ViolationSummary {
     /// The name of the known bug, or else the checker and which crash or invariant it is. It is the
     /// same in other runs.
     pub name: String,
+    /// The name by which the run's report knows it, if `name` is that of a known bug.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub in_report: Option<String>,
     /// The first of the violations, in words.
     pub message: String,
     /// The known bug, with its fix and its report.
@@ -26,6 +30,12 @@ pub struct ViolationSummary {
 }
 
 impl ViolationSummary {
+    /// Returns the name of the violations that are alike to `id`.
+    #[must_use]
+    pub fn name_of(id: &ViolationId) -> String {
+        ViolationId { anomaly: None, ..id.clone() }.to_string()
+    }
+
     /// Returns what makes the violations of two runs the same.
     #[must_use]
     pub fn identity(&self) -> (&str, bool, bool) {

@@ -72,8 +72,9 @@ fn a_series_writes_an_index_in_which_one_defect_is_one_group() {
 fn the_server_is_read_only_and_stays_in_its_directory() {
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path();
-    run(here, "serve").expect_one_clear_error(USAGE, &["not a directory of runs"]);
     let recorded = simulate_valid(here);
+    run(here, "serve labrys-runs/latest")
+        .expect_one_clear_error(USAGE, &["not a directory of runs"]);
     fs::write(here.join("secret"), "hunter2").unwrap();
     symlink(here.join("secret"), recorded.join("link")).unwrap();
     symlink(here, recorded.join("up")).unwrap();
@@ -144,6 +145,11 @@ fn the_live_page_of_a_run_whose_model_is_a_program_does_not_execute_it() {
 fn a_browser_follows_a_run_to_its_report() {
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path();
+    let (_server, address) = serve(here);
+    let mut browser = Browser::start(1400, 900);
+    let url = format!("http://{address}/");
+    browser.open(&url);
+    assert!(browser.text("h1").starts_with("0 runs"));
     simulate_valid(here);
     // Imitate a run in progress by truncating the history of a finished run and appending the rest
     // later. This does not depend on timing.
@@ -155,11 +161,7 @@ fn a_browser_follows_a_run_to_its_report() {
     let cut = 1 + lines.iter().position(|line| line.contains(r#""f":"leader""#)).unwrap();
     fs::write(live.join("history.jsonl"), lines[..cut].concat() + &lines[cut][..20]).unwrap();
 
-    let (_server, address) = serve(here);
-    let mut browser = Browser::start(1400, 900);
-    let url = format!("http://{address}/");
-    browser.open(&url);
-    assert_eq!(browser.text("header .reason"), "1 running, 1 valid");
+    browser.wait_for("$('header .reason').innerText == '1 running, 1 valid'");
     browser.click("header a");
     browser.wait_for("$('h1').innerText == 'In progress: no violation found so far'");
     assert!(browser.text(".states").contains("leader of term"));
@@ -168,10 +170,22 @@ fn a_browser_follows_a_run_to_its_report() {
     browser.wait_for(
         "$('h1').innerText == 'In progress: Stale read' && $('.diagram .culprit') && $('#faults')",
     );
+    // A run that writes nothing, as during its replay, is in progress for as long as it is held.
+    let held = fs::File::open(&live).unwrap();
+    held.lock().unwrap();
+    for name in ["test.toml", "history.jsonl", "internal/labrys.log"] {
+        fs::File::open(live.join(name)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    }
+    let page = request(&address, "GET /-/live/latest", &address).1;
+    assert!(String::from_utf8_lossy(&page).contains("In progress"));
+    drop(held);
+    browser.wait_for("$('h1').innerText.startsWith('Ended without a report')");
     run(here, &format!("report {}", live.display())).expect_code(INVALID);
     browser.wait_for("document.body.dataset.timeline == 'ready'");
     browser.type_into("#interactive canvas", "0");
     browser.wait_for("location.hash.includes('window=')");
+    browser.click("nav a");
+    browser.wait_for("$('header .reason').innerText == '1 invalid, 1 valid'");
 
     browser.assert_clean(&url);
 }

@@ -163,9 +163,29 @@ impl RunDirectory {
         output::mark_run(&self.path)
     }
 
+    /// Marks the run as in progress until the result is dropped, or the process ends. Returns `None`
+    /// if the file system has no locks.
+    pub fn hold(&self) -> Option<fs::File> {
+        fs::File::open(&self.path).ok().filter(|directory| directory.lock().is_ok())
+    }
+
+    /// Returns whether a process [holds](RunDirectory::hold) the run.
+    pub fn is_held(&self) -> bool {
+        let tried = fs::File::open(&self.path).map(|directory| directory.try_lock_shared());
+        matches!(tried, Ok(Err(fs::TryLockError::WouldBlock)))
+    }
+
     /// Deletes all that the run has written, so that it can begin again.
     pub fn clear(&self) -> io::Result<()> {
-        fs::remove_dir_all(&self.path)?;
+        // The directory itself stays, because it may be held.
+        for entry in fs::read_dir(&self.path)? {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                fs::remove_dir_all(entry.path())?;
+            } else {
+                fs::remove_file(entry.path())?;
+            }
+        }
         fs::create_dir_all(self.internal())?;
         output::mark_run(&self.path)
     }

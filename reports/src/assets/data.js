@@ -208,16 +208,14 @@ const Columns = (() => {
   }
 
   /**
-   * Returns at most `limit` matching operations. `#12` or `12` matches an event index. Any other query, or an index that does not exist,
-   * matches the name of the node, or a substring of the label, argument, result or error.
-   * @param {Data} data @param {LaneSelection} selection @param {string} query @param {number} limit
+   * Returns the matching operations. `#12` matches only an event index. Any other query also matches the name of the node, or a substring
+   * of the label, argument, result or error.
+   * @param {Data} data @param {LaneSelection} selection @param {string} query
    */
-  function search(data, selection, query, limit) {
-    const number = /^#?(\d+)$/.exec(query.trim());
-    if (number) {
-      const found = byIndex(data, Number(number[1]));
-      if (found >= 0) return [found];
-    }
+  function search(data, selection, query) {
+    const number = /^(#?)(\d+)$/.exec(query.trim());
+    const indexed = number ? byIndex(data, Number(number[2])) : -1;
+    if (indexed >= 0 && number[1]) return [indexed];
     const wanted = query.trim().toLowerCase();
     if (wanted === "") return [];
     const hit = data.strings.map((text) => text.toLowerCase().includes(wanted));
@@ -228,8 +226,8 @@ const Columns = (() => {
         if (data.node[i] === node || hit[data.label[i]] || hit[data.value[i]] || hit[data.result[i]] || hit[data.error[i]]) found.push(i);
       }
     }
-    found.sort((a, b) => a - b);
-    return found.slice(0, limit);
+    if (indexed >= 0 && !found.includes(indexed)) found.push(indexed);
+    return found.sort((a, b) => a - b);
   }
 
   /**

@@ -6,6 +6,8 @@
 
 // biome-ignore lint/correctness/noUnusedVariables: the scripts that follow in the page use it.
 const Drawing = (() => {
+  // More frames around the matches of a search would be slow to draw, and could not be told apart.
+  const FOUND_LIMIT = 2000;
   const GUTTER = 112;
   const AXIS = 24;
   const HEADER_ROW = 20;
@@ -737,7 +739,10 @@ const Drawing = (() => {
     highlights(view) {
       const { colours } = this;
       const roles = [...view.roles].filter(([i]) => view.selection.laneOf[i] >= 0);
-      for (const i of view.found) this.frame(view, i, colours.select, 1.5, [2, 2]);
+      const found = view.found.filter(
+        (i) => view.selection.laneOf[i] >= 0 && view.axis.start[i] <= view.to && view.axis.end[i] >= view.from,
+      );
+      for (const i of found.slice(0, FOUND_LIMIT)) this.frame(view, i, colours.select, 1.5, [2, 2]);
       /** @type {Callout[]} */
       const callouts = [];
       for (const [i, { role, label }] of roles) {

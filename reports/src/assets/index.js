@@ -1,21 +1,63 @@
-// The table of runs: sorting and filtering. The URL fragment holds the state.
+// The table of runs: sorting, filtering, and refreshing if a server has sent it. The URL fragment holds the state.
 "use strict";
 
 (() => {
   const { element, count } = Dom;
-  /** @type {{ runs: Run[], served: boolean }} */
-  const { runs, served } = JSON.parse(document.getElementById("runs-data").textContent);
   /** @type {RunColumn[]} */
   const COLUMNS = ["verdict", "anomaly", "name", "system", "workload", "faults", "duration", "seed", "started"];
   const VERDICTS = ["running", "invalid", "unknown", "no verdict", "valid", "not counted"];
   // Number of rows that are added to the document at a time.
   const PAGE = 200;
+  const INTERVAL_MS = 2000;
+  // Each refresh reads all runs. Pausing for this multiple of its duration leaves most of the CPU to those in progress.
+  const IDLE_FACTOR = 10;
 
   /** @type {Record<string, string>} */
   const state = { search: "", verdict: "", group: "", sort: "", order: "" };
   let shown = PAGE;
-  for (const run of runs)
-    run.text = [run.verdict, run.reason, run.testbed, run.path, ...COLUMNS.map((name) => run[name] ?? "")].join(" ").toLowerCase();
+  let data = read(document);
+  const { served } = data;
+  /** The paths of the runs whose reason is expanded. */
+  const expanded = new Set();
+
+  /** @param {Document} page */
+  function read(page) {
+    const text = page.getElementById("runs-data").textContent;
+    /** @type {{ runs: Run[], served: boolean, groups: string[] }} */
+    const parsed = JSON.parse(text);
+    for (const run of parsed.runs)
+      run.text = [run.verdict, run.reason, run.testbed, run.path, ...COLUMNS.map((name) => run[name] ?? "")].join(" ").toLowerCase();
+    return { ...parsed, text };
+  }
+
+  async function refresh() {
+    const started = performance.now();
+    let problem = "";
+    try {
+      const response = await fetch(location.pathname);
+      if (!response.ok) throw new Error(await response.text());
+      replace(new DOMParser().parseFromString(await response.text(), "text/html"));
+    } catch (error) {
+      problem = `Not updating: ${error instanceof Error ? error.message : error}`;
+    }
+    document.getElementById("connection").textContent = problem;
+    setTimeout(refresh, Math.max(INTERVAL_MS, IDLE_FACTOR * (performance.now() - started)));
+  }
+
+  /** @param {Document} page */
+  function replace(page) {
+    const old = data;
+    data = read(page);
+    if (data.text === old.text) return;
+    for (const part of ["header", "#groups"]) document.querySelector(part).replaceWith(page.querySelector(part));
+    document.title = page.title;
+    // The groups are numbered by size, so a new run can change their numbers.
+    if (state.group !== "") {
+      state.group = String(data.groups.indexOf(old.groups[Number(state.group)]));
+      Dom.setParameters(state);
+    }
+    render(shown);
+  }
 
   const search = element("input", {
     type: "search",
@@ -72,7 +114,7 @@
       words.every((word) => run.text.includes(word));
     const column = COLUMNS.find((name) => name === state.sort) ?? "verdict";
     const sign = state.order ? -1 : 1;
-    const keyed = runs.filter(passes).map((run) => ({ key: sortKey(run, column), run }));
+    const keyed = data.runs.filter(passes).map((run) => ({ key: sortKey(run, column), run }));
     return keyed.sort(({ key: a }, { key: b }) => sign * (a < b ? -1 : a > b ? 1 : 0)).map(({ run }) => run);
   }
 
@@ -81,7 +123,7 @@
     shown = limit;
     const found = matching();
     body.replaceChildren(...found.slice(0, shown).map(row));
-    summary.textContent = `${count(found.length)} of ${count(runs.length)} runs`;
+    summary.textContent = `${count(found.length)} of ${count(data.runs.length)} runs`;
     more.hidden = found.length <= shown;
     ungroup.hidden = state.group === "";
     const order = state.order ? "descending" : "ascending";
@@ -117,7 +159,10 @@
   function reasonOf(run) {
     if (!run.reason) return "";
     const command = run.command ? element("p", {}, element("code", {}, run.command)) : "";
-    return element("details", {}, element("summary", {}, run.anomaly || "reason"), element("p", {}, run.reason), command);
+    const title = element("summary", {}, run.anomaly || "reason");
+    const details = element("details", { open: run.path !== "" && expanded.has(run.path) }, title, element("p", {}, run.reason), command);
+    details.addEventListener("toggle", () => expanded[details.open ? "add" : "delete"](run.path));
+    return details;
   }
 
   const head = element("thead", {}, element("tr", {}, ...headings, ...(served ? [element("td")] : [])));
@@ -128,4 +173,5 @@
     document.getElementById("runs").scrollIntoView();
   });
   follow();
+  if (served) setTimeout(refresh, INTERVAL_MS);
 })();

@@ -28,12 +28,19 @@ const Logs = (() => {
       });
       this.summary = element("span", { class: "soft" });
       this.body = element("tbody");
+      // The position of the first line in the document among the matching ones.
+      this.begin = 0;
+      this.earlier = element("button", { type: "button", onclick: () => this.render(this.begin - LIMIT) }, "Earlier lines");
+      this.later = element("button", { type: "button", onclick: () => this.render(this.begin + LIMIT) }, "Later lines");
       this.box = element(
         "div",
         { class: "lines", tabindex: "0", role: "group", "aria-label": "Log lines" },
         element("table", { class: "log" }, this.body),
       );
-      host.replaceChildren(element("div", { class: "toolbar" }, this.query, this.sources(), this.summary), this.box);
+      host.replaceChildren(
+        element("div", { class: "toolbar" }, this.query, this.sources(), this.summary, this.earlier, this.later),
+        this.box,
+      );
       this.matching = this.lines;
     }
 
@@ -65,7 +72,11 @@ const Logs = (() => {
       const old = this.window;
       if (old.from === from && old.to === to && old.violation === violation) return;
       this.window = { from, to, violation };
-      this.render();
+      // A click on a match moves the timeline, and must not turn the page.
+      const { scrollTop } = this.box;
+      const isSearch = this.query.value.trim() !== "";
+      this.render(isSearch ? this.begin : undefined);
+      if (isSearch) this.box.scrollTop = scrollTop;
     }
 
     /**
@@ -77,7 +88,8 @@ const Logs = (() => {
       return at < 0 ? this.matching.length : at;
     }
 
-    render() {
+    /** @param {number} [wanted] The first line to show. By default, the lines surround the violation or begin with the window. */
+    render(wanted) {
       const { from, to, violation } = this.window;
       const isSearch = this.query.value.trim() !== "";
       const [first, end] = [this.before(from), this.before(to + 1)];
@@ -86,15 +98,21 @@ const Logs = (() => {
         : [Math.max(0, first - CONTEXT), Math.min(this.matching.length, end + CONTEXT)];
       const isMarked = violation !== null && (isSearch || (violation >= from && violation <= to));
       const focus = isMarked ? this.before(violation + 1) : first;
-      const begin = Math.max(low, Math.min(focus - LIMIT / 2, high - LIMIT));
-      const rows = this.matching.slice(begin, Math.min(high, begin + LIMIT)).map((line) => this.row(line));
-      const cut = rows.length < high - low ? `; showing ${LIMIT}` : "";
+      const begin = Math.max(low, Math.min(wanted ?? focus - LIMIT / 2, high - LIMIT));
+      const last = Math.min(high, begin + LIMIT);
+      const rows = this.matching.slice(begin, last).map((line) => this.row(line));
+      const isCut = rows.length < high - low;
+      const cut = isCut ? `; showing ${isSearch ? `${count(begin + 1)} to ${count(last)}` : LIMIT}` : "";
+      this.begin = begin;
+      this.earlier.hidden = this.later.hidden = !isCut;
+      this.earlier.disabled = begin === low;
+      this.later.disabled = last === high;
       this.summary.textContent = isSearch
         ? `${count(high)} of ${count(this.lines.length)} lines match${cut}`
         : `${count(end - first)} of ${count(this.lines.length)} lines are in the timeline's window${cut}`;
-      if (isMarked) rows.splice(focus - begin, 0, marker(violation));
+      if (isMarked && begin <= focus && focus <= last) rows.splice(focus - begin, 0, marker(violation));
       this.body.replaceChildren(...rows);
-      const anchor = rows[focus - begin];
+      const anchor = wanted === undefined && rows[focus - begin];
       this.box.scrollTop = anchor ? anchor.offsetTop - this.box.clientHeight * (isMarked ? 0.7 : 0.2) : 0;
     }
 

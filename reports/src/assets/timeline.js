@@ -6,7 +6,6 @@
 
 (() => {
   const { status, element, shortened, count } = Dom;
-  const SEARCH_LIMIT = 2000;
   const OVERVIEW_HEIGHT = 52;
   // Browsers limit how often the URL may change.
   const ADDRESS_DELAY_MS = 150;
@@ -41,6 +40,8 @@
       this.boxes = [];
       this.minWindow = data.measured ? 200 : 4;
       this.frame = 0;
+      /** Whether the URL has described the view. */
+      this.hasAddress = false;
       this.build();
       this.painter = new Drawing.Painter(this.canvas, data);
       this.overview = new Strip.Overview(this.strip, data);
@@ -470,9 +471,9 @@
     /** @param {boolean} jump */
     search(jump = true) {
       const { data, view } = this;
-      view.found = this.query.value.trim() === "" ? [] : Columns.search(data, view.selection, this.query.value, SEARCH_LIMIT);
+      view.found = this.query.value.trim() === "" ? [] : Columns.search(data, view.selection, this.query.value);
       this.foundAt = -1;
-      const number = view.found.length >= SEARCH_LIMIT ? `${SEARCH_LIMIT} or more` : String(view.found.length);
+      const number = count(view.found.length);
       this.matches.textContent = this.query.value.trim() === "" ? "" : ` ${number} found${data.count < data.total ? " in this page" : ""}`;
       if (jump && view.found.length === 1) this.nextFound(1);
       this.draw();
@@ -483,15 +484,23 @@
       const { found } = this.view;
       if (found.length === 0) return;
       this.foundAt = (this.foundAt + step + found.length) % found.length;
-      this.matches.textContent = ` ${this.foundAt + 1} of ${found.length}`;
+      this.matches.textContent = ` ${count(this.foundAt + 1)} of ${count(found.length)}`;
       if (Columns.passes(this.data, this.view.filter, found[this.foundAt])) this.choose(found[this.foundAt]);
       else this.goTo(this.data.index[found[this.foundAt]]);
     }
 
+    /** Shows the selected violation, or else the one that the page opens on. */
+    returnToViolation() {
+      const { violations } = this.data;
+      const violation = this.view.violation ?? violations.find(({ leads }) => leads) ?? violations[0];
+      if (violation) this.showViolation(violation);
+    }
+
     nextEvidence() {
-      if (!this.evidence || this.evidence.length === 0) return;
-      const at = this.evidence.indexOf(this.view.selected);
-      this.choose(this.evidence[(at + 1) % this.evidence.length]);
+      const shown = () => (this.evidence ?? []).filter((i) => Columns.passes(this.data, this.view.filter, i));
+      if (shown().length === 0) this.returnToViolation();
+      const evidence = shown();
+      if (evidence.length > 0) this.choose(evidence[(evidence.indexOf(this.view.selected) + 1) % evidence.length]);
     }
 
     /**
@@ -538,6 +547,7 @@
         search: this.query.value,
         op: view.selected >= 0 ? String(data.index[view.selected]) : "",
         time: view.axis.stretched ? "stretched" : "",
+        scroll: this.scroller.scrollTop > 0 ? String(Math.round(this.scroller.scrollTop)) : "",
         // Stretched positions depend on the fonts, so the address has times.
         window: this.times()
           .map((time) => Number(time.toFixed(6)))
@@ -550,12 +560,40 @@
       const address = this.address();
       if (JSON.stringify(address) === this.lastAddress) return;
       this.lastAddress = JSON.stringify(address);
+      this.hasAddress = true;
       Dom.setParameters(address);
     }
 
     /**
-     * Applies the URL fragment, and returns whether it refers to the timeline. Links in the page use `violation=0`, `key=7`, `op=123` and
-     * `t=1000000-2000000` (nanoseconds). A fragment with `window` describes a complete view.
+     * A link to a section has replaced the fragment. Puts the view back into it.
+     * @param {string} url
+     */
+    keepAddress(url) {
+      const section = new URL(url).hash.slice(1);
+      if (!document.getElementById(section)) return;
+      const address = this.address();
+      if (!this.hasAddress && JSON.stringify(address) === this.lastAddress) return;
+      this.lastAddress = JSON.stringify(address);
+      this.hasAddress = true;
+      Dom.setParameters({ ...address, section });
+    }
+
+    /**
+     * Shows the first violation with this name, and returns its explanation, expanded.
+     * @param {string} name
+     */
+    open(name) {
+      const number = this.data.violations.findIndex((violation) => violation.name === name && violation.violates);
+      if (number < 0) return null;
+      this.showViolation(this.data.violations[number]);
+      const article = document.querySelector(`a.show[href="#violation=${number}"]`)?.closest("details");
+      for (let details = article; details; details = details.parentElement.closest("details")) details.open = true;
+      return article ?? this.host.parentElement;
+    }
+
+    /**
+     * Applies the URL fragment, and returns the element to scroll to, if it refers to the timeline. Links in the page use `violation=0`,
+     * `key=7`, `op=123` and `t=1000000-2000000` (nanoseconds), and the index uses `show=NAME`. A fragment with `window` describes a complete view.
      * @param {string} [url]
      */
     follow(url) {
@@ -563,14 +601,15 @@
       const violation = this.data.violations[Number.parseInt(given.get("violation"), 10)];
       if (given.has("window")) {
         this.restore(given, violation);
-        return true;
+        return document.getElementById(given.get("section")) ?? this.host.parentElement;
       }
+      if (given.has("show")) return this.open(given.get("show"));
       if (violation?.window) this.showViolation(violation);
       if (this.findKey(given.get("key")) >= 0) this.chooseKey(this.findKey(given.get("key")));
       else if (given.has("key")) this.sayMissing(`Key ${given.get("key")}`);
       if (given.has("t")) this.followTime(given.get("t"));
       if (given.has("op")) this.goTo(Number(given.get("op")));
-      return ["violation", "key", "t", "op"].some((name) => given.has(name));
+      return ["violation", "key", "t", "op"].some((name) => given.has(name)) ? this.host.parentElement : null;
     }
 
     /** @param {URLSearchParams} given @param {Violation} violation */
@@ -593,6 +632,7 @@
       const selected = given.has("op") ? Columns.byIndex(data, Number(given.get("op"))) : -1;
       this.choose(selected >= 0 && Columns.passes(data, view.filter, selected) ? selected : -1);
       if (numbers("window").length === 2) this.showWindow(numbers("window").map(view.axis.position));
+      this.scroller.scrollTop = numbers("scroll")[0] ?? 0;
     }
 
     /**
@@ -635,7 +675,10 @@
       });
       /** @type {(url?: string) => void} */
       const follow = (url) => {
-        if (this.follow(url)) this.host.parentElement.scrollIntoView({ block: "start" });
+        const target = this.follow(url);
+        if (!target) return this.keepAddress(url ?? location.href);
+        this.hasAddress = true;
+        target.scrollIntoView({ block: "start" });
       };
       // `updateAddress` may have replaced the fragment again by the time that the event arrives.
       window.addEventListener("hashchange", (event) => follow(event.newURL));
@@ -821,7 +864,7 @@
         e: () => this.nextEvidence(),
         n: () => this.nextFound(1),
         p: () => this.nextFound(-1),
-        v: () => this.view.violation && this.showViolation(this.view.violation),
+        v: () => this.returnToViolation(),
         f: () => this.view.selected >= 0 && this.focusOn(this.view.selected),
         "/": () => this.query.focus(),
         Escape: () => this.choose(-1),
@@ -909,13 +952,14 @@
     if (first) timeline.showViolation(first);
     else timeline.refilter();
     const followed = timeline.follow();
+    timeline.hasAddress = followed !== null;
     timeline.lastAddress = JSON.stringify(timeline.address());
     timeline.paint();
     document.documentElement.classList.add("interactive");
     connectRows(timeline);
     copyButton();
     status.timeline = "ready";
-    if (followed) timeline.host.parentElement.scrollIntoView({ block: "start" });
+    followed?.scrollIntoView({ block: "start" });
   }
 
   try {

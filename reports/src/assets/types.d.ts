@@ -20,6 +20,8 @@ interface Fault {
 interface Violation {
   key: number;
   title: string;
+  /** What the index calls it. */
+  name: string;
   reason: string;
   end: number;
   flag: string;

@@ -148,6 +148,17 @@ fn key_fragment(key: &str) -> String {
     format!("#key={}", utf8_percent_encode(key, RESERVED))
 }
 
+/// Returns the URL fragment that opens the first violation with this
+/// [name](crate::ViolationSummary::name_of).
+pub(crate) fn show_fragment(name: &str) -> String {
+    format!("#show={}", utf8_percent_encode(&link_name(name), RESERVED))
+}
+
+/// Returns the name of a violation as links have it.
+pub(crate) fn link_name(name: &str) -> String {
+    shortened(name, 300)
+}
+
 /// Percent-encodes a relative path. The result cannot name a scheme or another host.
 pub(crate) fn encoded_path(path: &str) -> String {
     let parts = path.split('/').filter(|part| !part.is_empty());

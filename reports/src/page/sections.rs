@@ -6,6 +6,7 @@ use labrys_checker::coverage::{FaultCoverage, FunctionCoverage};
 use labrys_checker::verdict::{CheckVerdict, Validity};
 use labrys_history::Event;
 use labrys_sanitize::text;
+use labrys_sort::SharedSort as _;
 use maud::{Markup, PreEscaped, html};
 
 use super::head::{file_link, overview};
@@ -161,8 +162,9 @@ pub(crate) fn faults(facts: &Facts<'_>) -> Markup {
             Some(false) => ("missed", "✗ "),
             None => ("soft", ""),
         };
+        let is_active = facts.is_running && fault.undone_ns.is_none();
         html! {
-            tr {
+            tr.part[fault.within.is_some()] {
                 th scope="row" { (display_name(fault.kind())) }
                 td id={ "fault-" (number) } {
                     (shortened(&fault.what, TEXT_LIMIT))
@@ -177,9 +179,21 @@ pub(crate) fn faults(facts: &Facts<'_>) -> Markup {
                 }
                 td.number {
                     (facts.times.duration(end_ns.saturating_sub(fault.began_ns)))
-                    @if fault.undone_ns.is_none() { " (never undone)" }
+                    @if is_active {
+                        @if fault.is_applied { " (active)" } @else { " (being applied)" }
+                    } @else if fault.undone_ns.is_none() {
+                        " (never undone)"
+                    }
                 }
-                @if has_effects { td.(class) { (sign) (effect(fault)) } }
+                @if has_effects {
+                    td.(class) {
+                        @if is_active && fault.took_effect.is_none() {
+                            "not known yet"
+                        } @else {
+                            (sign) (effect(fault))
+                        }
+                    }
+                }
                 td {
                     (shortened(&fault.evidence, TEXT_LIMIT))
                     @for (node, text) in fault.discarded.iter().chain(&fault.output).take(ROWS_SHOWN) {
@@ -190,8 +204,12 @@ pub(crate) fn faults(facts: &Facts<'_>) -> Markup {
             }
         }
     };
-    let rows: Vec<Markup> =
-        excerpt::faults(facts, FAULTS_LIMIT).kept.into_iter().enumerate().map(row).collect();
+    let mut kept: Vec<_> =
+        excerpt::faults(facts, FAULTS_LIMIT).kept.into_iter().enumerate().collect();
+    // The parts of a user's fault follow it.
+    let numbers: BTreeMap<_, _> = kept.iter().map(|(number, fault)| (fault.id, *number)).collect();
+    kept.shared_sort_by_key(|(number, fault)| *numbers.get(&fault.within).unwrap_or(number));
+    let rows: Vec<Markup> = kept.into_iter().map(row).collect();
     let mut columns = vec!["fault", "details", "start", "duration"];
     if has_effects {
         columns.push("took effect?");

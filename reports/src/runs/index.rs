@@ -11,7 +11,7 @@ use super::{Group, RunSummary, groups};
 use crate::columns::script_safe;
 use crate::describe::{count, display_name, listed, plural, shortened};
 use crate::page::sections::head;
-use crate::page::{document, encoded_path};
+use crate::page::{document, encoded_path, show_fragment};
 use crate::{ViolationSummary, summary};
 
 const SCRIPT: [&str; 2] = [include_str!("../assets/dom.js"), include_str!("../assets/index.js")];
@@ -42,7 +42,16 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
     }
     let rows: Vec<Value> =
         runs.iter().zip(&group_of).map(|(run, group)| row(run, group, links)).collect();
-    let data = json!({ "served": links == Links::Server, "runs": rows });
+    let names: Vec<String> = groups
+        .iter()
+        .map(|group| {
+            shortened(
+                &format!("{} {:?}", subject(group.smallest), group.violation.identity()),
+                2 * TEXT_LIMIT,
+            )
+        })
+        .collect();
+    let data = json!({ "served": links == Links::Server, "runs": rows, "groups": names });
     let mut series: BTreeMap<&str, Vec<Validity>> = BTreeMap::new();
     for run in runs {
         let validity = run.validity.unwrap_or(Validity::Unknown(UnknownKind::Disturbed));
@@ -63,12 +72,13 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
                     (title)
                 }
                 p.reason { (counts(runs)) }
+                @if links == Links::Server { p #connection .missed role="status" {} }
                 @for run in running.take(GROUPS_LIMIT) {
                     p { "In progress: " a href=(link(run, links)) { (shortened(&run.path, 200)) } }
                 }
             }
             main {
-                @if !groups.is_empty() { (violations_section(&groups, links)) }
+                div #groups { @if !groups.is_empty() { (violations_section(&groups, links)) } }
                 section #runs {
                     h2 { "Runs" }
                     div #table { noscript { p { "The table of runs needs JavaScript." } } }
@@ -216,7 +226,10 @@ fn violations_section(groups: &[Group<'_>], links: Links) -> Markup {
 
 fn group_row(number: usize, group: &Group<'_>, links: Links) -> Markup {
     let Group { violation, smallest, members, out_of } = group;
-    let link = link(smallest, links);
+    let mut link = link(smallest, links);
+    if smallest.has_report && !link.is_empty() && !violation.is_undecided {
+        link += &show_fragment(violation.in_report.as_ref().unwrap_or(&violation.name));
+    }
     html! {
         tr {
             td.number {

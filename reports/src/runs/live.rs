@@ -4,7 +4,7 @@
 use labrys_checker::verdict::Validity;
 use maud::{Markup, PreEscaped, html};
 
-use crate::describe::{count, shortened};
+use crate::describe::{count, listed, shortened};
 use crate::facts::Facts;
 use crate::logs::Logs;
 use crate::page::{document, explanation, head, sections};
@@ -20,7 +20,7 @@ const RECENT_NS: u64 = 2_000_000_000;
 /// checked.
 pub fn live(inputs: &Inputs<'_>, is_running: bool) -> String {
     let _notation = inputs.history.notation().enter();
-    let facts = Facts::of(*inputs);
+    let facts = Facts { is_running, ..Facts::of(*inputs) };
     let is_invalid = inputs.verdict.validity == Validity::Invalid;
     let state = if is_running { "In progress" } else { "Ended without a report" };
     let so_far = if is_invalid {
@@ -61,7 +61,7 @@ fn tiles(facts: &Facts<'_>) -> Markup {
         .count();
     let rate = recent as f64 * 1e9 / (facts.end_ns - since_ns).max(1) as f64;
     let faults = facts.faults.iter().filter(|fault| fault.undone_ns.is_none());
-    let faults: Vec<String> = faults.map(|fault| shortened(&fault.what, 200)).take(20).collect();
+    let faults: Vec<String> = faults.map(|fault| shortened(&fault.what, 200)).collect();
 
     html! {
         ul.tiles {
@@ -71,7 +71,7 @@ fn tiles(facts: &Facts<'_>) -> Markup {
                 "ok",
                 &format!("{} fail, {} info or in flight", count(fail), count(info)),
             ))
-            (head::tile(&faults.len().to_string(), "active faults", &faults.join("; ")))
+            (head::tile(&faults.len().to_string(), "active faults", &listed(&faults, 20)))
         }
         dl.pairs.states {
             @for node in &facts.nodes.list {

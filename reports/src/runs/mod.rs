@@ -79,6 +79,18 @@ impl RunSummary {
     }
 }
 
+/// Adds a link to the server's index to the navigation of a report, which begins with `start`. The
+/// file itself has none, because it may be copied anywhere.
+#[must_use]
+pub fn with_link_to_index(mut start: Vec<u8>) -> Vec<u8> {
+    const NAVIGATION: &[u8] = br#"<nav aria-label="Sections">"#;
+    if let Some(at) = start.windows(NAVIGATION.len()).position(|text| text == NAVIGATION) {
+        let end = at + NAVIGATION.len();
+        start.splice(end..end, *br#"<a href="/">All runs</a>"#);
+    }
+    start
+}
+
 /// Returns the name of the first anomaly in a verdict, or an empty string unless the verdict is
 /// invalid.
 #[must_use]

@@ -28,12 +28,15 @@ pub struct Arguments {
 }
 
 pub fn run(Arguments { directory, port }: &Arguments) -> Outcome {
-    if !directory.is_dir() || directory.join("test.toml").exists() {
+    if directory.is_file() || directory.join("test.toml").exists() {
         let problem = anyhow!(
             "{} is not a directory of runs. Give the --out of `labrys test`",
             directory.display()
         );
         return Err(Failure::usage(problem));
+    }
+    if !directory.exists() {
+        eprintln!("{} does not exist yet. Its runs will appear as they begin", directory.display());
     }
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, *port))
         .with_context(|| format!("cannot listen on port {port} (choose another with --port)"))?;

@@ -30,9 +30,13 @@ use self::response::HttpError;
 
 /// Serves the runs below `root` until the process ends.
 pub fn serve(listener: TcpListener, root: &Path) -> anyhow::Result<()> {
-    let root = Arc::new(Root(root.canonicalize().with_context(|| root.display().to_string())?));
+    let root = Arc::new(std::path::absolute(root).with_context(|| root.display().to_string())?);
     let handler = move |request: Request| async move {
-        let responded = tokio::task::spawn_blocking(move || respond(&root, &request)).await;
+        let responded = tokio::task::spawn_blocking(move || {
+            // The first run creates the directory. Until then, nothing exists below it.
+            respond(&Root(root.canonicalize().unwrap_or_else(|_| root.to_path_buf())), &request)
+        })
+        .await;
         responded
             .unwrap_or_else(|error| Err(anyhow::Error::from(error).into()))
             .unwrap_or_else(HttpError::into_response)

@@ -1,7 +1,7 @@
 //! HTTP responses, with security headers that restrict what their content can do in a browser.
 
 use std::fs::File;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Read, Write};
 use std::path::Path;
 
 use axum::body::Body;
@@ -20,6 +20,8 @@ const PAGE_POLICY: &str = "frame-ancestors 'none'";
 const HTML: &str = "text/html; charset=utf-8";
 const TEXT: &str = "text/plain; charset=utf-8";
 const CHUNK_BYTES: usize = 64 << 10;
+/// A report's navigation follows its style sheet and its header, which are far shorter than this.
+const REPORT_START_BYTES: u64 = 1 << 20;
 
 /// An error response and its message.
 pub(super) struct HttpError(pub StatusCode, pub String);
@@ -64,7 +66,15 @@ pub(super) fn file(path: &Path) -> Result<Response, HttpError> {
         Some("svg") => "image/svg+xml",
         _ => TEXT,
     };
-    Ok(stream(content_type, move |out| io::copy(&mut file, out).map(drop)))
+    let is_report = path.ends_with("report/index.html");
+    Ok(stream(content_type, move |out| {
+        if is_report {
+            let mut start = Vec::new();
+            (&mut file).take(REPORT_START_BYTES).read_to_end(&mut start)?;
+            out.write_all(&labrys_reports::runs::with_link_to_index(start))?;
+        }
+        io::copy(&mut file, out).map(drop)
+    }))
 }
 
 /// Streams the output of `write`, which runs on its own thread. An error aborts the response.

@@ -415,13 +415,15 @@ pub fn recorded(path: &Path) -> Option<RunSummary> {
     })
 }
 
-/// Returns whether a run has written to its directory recently.
+/// Returns whether a run's process holds its directory or, as one on another machine may not, has
+/// written to it recently.
 pub fn is_running(directory: &RunDirectory) -> bool {
     let is_recent = |file: &PathBuf| {
         let modified = fs::metadata(file).and_then(|metadata| metadata.modified());
         modified.is_ok_and(|at| at.elapsed().unwrap_or_default() < IDLE_LIMIT)
     };
-    [directory.config(), directory.history(), directory.log()].iter().any(is_recent)
+    directory.is_held()
+        || [directory.config(), directory.history(), directory.log()].iter().any(is_recent)
 }
 
 /// Writes `root/index.html` for `runs`, and returns its path.

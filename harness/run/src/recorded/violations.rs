@@ -5,7 +5,7 @@ use labrys_catalog::bugs::{self, Bug};
 use labrys_checker::Checker as _;
 use labrys_checker::invariants::RECOVERY;
 use labrys_checker::verdict::{Anomaly, UnknownKind, Validity, Verdict};
-use labrys_checker::violation::{Violation, ViolationId};
+use labrys_checker::violation::Violation;
 use labrys_config::TestConfig;
 use labrys_config::output::MOVED_OUT;
 use labrys_config::run_directory::RunDirectory;
@@ -55,9 +55,12 @@ pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<ViolationSum
             ..of_violation(violation)
         };
         match bugs.iter().find(|bug| bug.looks_like(&plain.message, &searched_texts)) {
-            Some(bug) => {
-                ViolationSummary { name: bug.name.clone(), known: Some(reference(bug)), ..plain }
-            }
+            Some(bug) => ViolationSummary {
+                name: bug.name.clone(),
+                in_report: Some(plain.name),
+                known: Some(reference(bug)),
+                ..plain
+            },
             None => plain,
         }
     };
@@ -70,7 +73,7 @@ pub fn summarize(violations: &[Violation]) -> Vec<ViolationSummary> {
 }
 
 fn of_violation(violation: &Violation) -> ViolationSummary {
-    let name = ViolationId { anomaly: None, ..violation.id.clone() }.to_string();
+    let name = ViolationSummary::name_of(&violation.id);
     ViolationSummary { name, message: violation.to_string(), ..ViolationSummary::default() }
 }
 

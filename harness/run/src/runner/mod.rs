@@ -113,6 +113,7 @@ fn perform(
     }
     let directory =
         RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?;
+    let _in_progress = directory.hold();
     tell(Message::Began(config.seed.0, directory.path().to_owned()));
     directory.write_config(config)?;
     let mut violation = None;
