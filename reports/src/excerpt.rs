@@ -55,8 +55,7 @@ impl Focus {
     }
 
     fn on<'f>(facts: &Facts<'_>, proofs: impl Iterator<Item = &'f Proof>) -> Focus {
-        let first =
-            facts.leading_statement().map(|statement| &statement.proof).or(facts.first_proof());
+        let first = facts.first_proof();
         let mut focus = Focus { leading: Vec::new(), all: Vec::new() };
         for proof in proofs {
             focus.all.extend(times_of(facts, proof));

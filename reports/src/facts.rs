@@ -12,7 +12,7 @@ use crate::describe::{Times, display_key, display_name, shortened};
 use crate::faults::{Clocks, Fault, Leader, during, faults, observations};
 use crate::lanes::Lanes;
 use crate::nodes::Nodes;
-use crate::proof::{Proof, Statement, leading_check, statements};
+use crate::proof::{Proof, Statement, leading, statements};
 use crate::violations::{Violation, key_text, violations};
 
 /// The order of outcomes in every table and plot.
@@ -187,20 +187,16 @@ impl<'a> Facts<'a> {
         earlier.split_off(earlier.len().saturating_sub(MAX_EARLIER_FAULTS))
     }
 
-    /// Returns the proof of the first non-linearizable sub-history, or else of the first other
-    /// violation.
+    /// Returns the proof of the violation that every output leads with.
     pub fn first_proof(&self) -> Option<&Proof> {
-        let other = self.statements.iter().find(|statement| statement.is_violation);
-        self.violations
-            .first()
-            .map(|violation| &violation.shown)
-            .or(other.map(|statement| &statement.proof))
+        let statement = self.leading_statement().map(|statement| &statement.proof);
+        statement.or(self.violations.first().map(|violation| &violation.shown))
     }
 
     /// Returns the non-linearizable sub-history that every output leads with; `None` if another
     /// kind of evidence leads.
     pub fn leading_violation(&self) -> Option<&Violation<'a>> {
-        let evidence = leading_check(self.inputs.verdict)?.violations().next()?;
+        let evidence = leading(self.inputs.verdict)?.1?;
         if let Evidence::NonLinearizable(_) = evidence { self.violations.first() } else { None }
     }
 
@@ -236,9 +232,19 @@ impl<'a> Facts<'a> {
 
     fn full_reason(&self) -> String {
         let verdict = self.inputs.verdict;
+        let leading = leading(verdict);
+        // The reason of a check is about its first evidence.
+        if let Some((check, Some(evidence))) = leading
+            && check.violations().next() != Some(evidence)
+        {
+            return evidence.summary();
+        }
         let worst = verdict.checks.iter().filter(|check| check.validity == verdict.validity);
-        let explained =
-            leading_check(verdict).into_iter().chain(worst).find(|check| !check.reason.is_empty());
+        let explained = leading
+            .map(|(check, _)| check)
+            .into_iter()
+            .chain(worst)
+            .find(|check| !check.reason.is_empty());
         match (verdict.validity, explained) {
             (Validity::Valid, _) => {
                 let names: Vec<String> =

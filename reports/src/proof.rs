@@ -59,11 +59,24 @@ impl Shown {
     }
 }
 
+impl Part {
+    /// Returns the sign that precedes such an operation in the page.
+    pub fn sign(self) -> &'static str {
+        match self {
+            Part::Culprit => "✗ ",
+            Part::Candidate => "✗? ",
+            Part::Premise | Part::Context => "",
+        }
+    }
+}
+
 /// An operation's role in a proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     /// The operation whose result is wrong. No view leaves it out.
     Culprit,
+    /// One of several operations, of which the proof does not say which is wrong.
+    Candidate,
     /// The operation is needed for the contradiction.
     Premise,
     /// The explanation mentions the operation, but the counterexample does not contain it.
@@ -138,22 +151,38 @@ impl Proof {
     }
 
     /// Returns the proof of a violated invariant. Its culprit is the operation that began after all
-    /// other events, if there is one. `time_of` returns the time at which an event ended.
+    /// other events. If several overlap at its end, each is a candidate. `time_of` returns the time
+    /// at which an event ended.
     fn of_broken(
         broken: &Broken,
+        described: &BTreeMap<u64, String>,
         operations: &[Operation],
         time_of: impl Fn(&u64) -> Option<u64>,
         at_ns: u64,
     ) -> Proof {
-        let events = &broken.events;
+        let cited = broken.events.iter().filter_map(|index| find(operations, *index));
+        let completions: BTreeSet<u64> =
+            cited.filter_map(|position| operations[position].completion().index()).collect();
+        let mut events = broken.events.clone();
+        events.retain(|index| !completions.contains(index));
         let last = events.iter().max_by_key(|index| time_of(index));
         let began_ns = last
             .and_then(|last| find(operations, *last))
             .map(|position| operations[position].invoke_time_ns());
-        let last = last
-            .filter(|last| events.iter().all(|other| other == *last || time_of(other) <= began_ns));
-        let part = |index| if Some(index) == last { Part::Culprit } else { Part::Premise };
-        let cited = events.iter().map(|index| (*index, None, part(index)));
+        let is_late = |index: &&u64| Some(*index) == last || time_of(index) > began_ns;
+        let late: Vec<&u64> = events.iter().filter(is_late).collect();
+        let part = |index| {
+            if began_ns.is_none() || !late.contains(&index) {
+                Part::Premise
+            } else if late.len() == 1 {
+                Part::Culprit
+            } else {
+                Part::Candidate
+            }
+        };
+        let cited = events
+            .iter()
+            .map(|index| (*index, described.get(index).map(String::as_str), part(index)));
         let context = broken.context.iter().map(|index| (*index, None, Part::Context));
         Proof::of(cited.chain(context).collect(), operations, at_ns)
     }
@@ -165,12 +194,13 @@ impl Proof {
         operations: &[Operation],
         at_ns: u64,
     ) -> Proof {
-        wanted.shared_sort_by_key(|(_, _, part)| *part != Part::Culprit);
+        wanted.shared_sort_by_key(|(_, _, part)| !matches!(part, Part::Culprit | Part::Candidate));
         let mut seen = BTreeSet::new();
         let show = |(index, description, part): (u64, Option<&str>, Part)| {
             let position = find(operations, index).filter(|position| seen.insert(*position))?;
-            let description =
-                description.map_or_else(|| with_key(&operations[position]), str::to_owned);
+            let operation = &operations[position];
+            let description = description
+                .map_or_else(|| with_key(&sentence(operation), operation), str::to_owned);
             let description = shortened(&description, DESCRIPTION_LIMIT);
             Some(Shown { position, description, transaction: None, part })
         };
@@ -181,6 +211,18 @@ impl Proof {
             .first()
             .map_or(at_ns, |first| operations[first.position].invoke_time_ns().min(at_ns));
         Proof { operations: shown, omitted: None, at_ns, from_ns }
+    }
+
+    /// Makes the culprit and the operation at `position` candidates, if it shows both.
+    pub fn suspect(&mut self, position: usize) {
+        let is_other = |shown: &Shown| shown.position == position && shown.part != Part::Culprit;
+        if self.operations.iter().any(is_other) {
+            for shown in &mut self.operations {
+                if shown.part == Part::Culprit || shown.position == position {
+                    shown.part = Part::Candidate;
+                }
+            }
+        }
     }
 
     /// Returns the culprit, if there is one.
@@ -197,10 +239,10 @@ impl Proof {
     }
 }
 
-/// Describes an operation with its key: `claim "ann" on key 7`.
-fn with_key(operation: &Operation) -> String {
+/// Adds an operation's key to its `description`: `claim "ann" on key 7`.
+fn with_key(description: &str, operation: &Operation) -> String {
     let key = operation.key().map(|key| format!(" on key {}", shortened(&key.to_string(), 40)));
-    shortened(&sentence(operation), DESCRIPTION_LIMIT / 2 + 10) + &key.unwrap_or_default()
+    shortened(description, DESCRIPTION_LIMIT / 2 + 10) + &key.unwrap_or_default()
 }
 
 /// Reduces a long counterexample of `found` to the operations that make the contradiction, and
@@ -281,7 +323,22 @@ pub(crate) fn is_violation(check: &CheckVerdict, evidence: &Evidence) -> bool {
     check.validity == Validity::Invalid && !evidence.is_allowed()
 }
 
-/// Returns the verdict's statements, violations first.
+/// Returns the operations of all counterexamples in the words of their model, by index.
+fn described_by_models(verdict: &Verdict, operations: &[Operation]) -> BTreeMap<u64, String> {
+    let mut described = BTreeMap::new();
+    for evidence in verdict.checks.iter().flat_map(CheckVerdict::violations) {
+        let Evidence::NonLinearizable(found) = evidence else { continue };
+        for shown in found.minimal.iter().flat_map(|minimal| &minimal.operations) {
+            if let Some(position) = find(operations, shown.operation) {
+                described
+                    .insert(shown.operation, with_key(&shown.description, &operations[position]));
+            }
+        }
+    }
+    described
+}
+
+/// Returns the verdict's statements: the leading one, the other violations, and the rest.
 pub(crate) fn statements<'a>(
     verdict: &'a Verdict,
     history: &History,
@@ -292,7 +349,11 @@ pub(crate) fn statements<'a>(
         .iter()
         .flat_map(|check| check.all_evidence().map(move |found| (check, found)))
         .collect();
-    all.shared_sort_by_key(|(check, evidence)| !is_violation(check, evidence));
+    let first = leading(verdict).and_then(|(_, evidence)| evidence);
+    all.shared_sort_by_key(|(check, evidence)| {
+        (!is_violation(check, evidence), !first.is_some_and(|first| std::ptr::eq(first, *evidence)))
+    });
+    let described = described_by_models(verdict, operations);
     let statement = |(check, evidence): (&'a CheckVerdict, &'a Evidence)| {
         let (what, events) = evidence.statement()?;
         let time_of =
@@ -314,7 +375,9 @@ pub(crate) fn statements<'a>(
         let at_ns = events.iter().chain(&culprit).filter_map(time_of).max().unwrap_or_else(end_ns);
         let mut proof = match evidence {
             Evidence::Anomaly(anomaly) => Proof::of_anomaly(anomaly, operations, at_ns),
-            Evidence::Broken(broken) => Proof::of_broken(broken, operations, time_of, at_ns),
+            Evidence::Broken(broken) => {
+                Proof::of_broken(broken, &described, operations, time_of, at_ns)
+            }
             Evidence::NonLinearizable(_) => return None,
         };
         let start_ns = |index: &u64| {
@@ -338,9 +401,44 @@ pub(crate) fn statements<'a>(
     all.into_iter().filter_map(statement).take(STATEMENTS_LIMIT).collect()
 }
 
-/// Returns the check whose violation a report leads with: the first invalid one, preferably with
-/// evidence.
-pub(crate) fn leading_check(verdict: &Verdict) -> Option<&CheckVerdict> {
+/// Returns the check and the evidence that a report leads with: the first invalid check, preferably
+/// with evidence, unless another has a more direct proof of the same event.
+pub(crate) fn leading(verdict: &Verdict) -> Option<(&CheckVerdict, Option<&Evidence>)> {
     let invalid = verdict.checks.iter().filter(|check| check.validity == Validity::Invalid);
-    invalid.min_by_key(|check| check.violations().next().is_none())
+    let first = invalid.min_by_key(|check| check.violations().next().is_none())?;
+    let direct = first.violations().find_map(|evidence| match evidence {
+        Evidence::NonLinearizable(found) => more_direct(verdict, found),
+        Evidence::Broken(_) | Evidence::Anomaly(_) => None,
+    });
+    Some(match direct {
+        Some((check, evidence)) => (check, Some(evidence)),
+        None => (first, first.violations().next()),
+    })
+}
+
+/// Returns a broken rule, if there is one, that is about operations of the counterexample of
+/// `found`, needs no more of them, and is broken no later. A search for a linearization notices a
+/// wrong result only when a later one contradicts it, and that one may be right.
+pub(crate) fn more_direct<'v>(
+    verdict: &'v Verdict,
+    found: &NonLinearizable,
+) -> Option<(&'v CheckVerdict, &'v Evidence)> {
+    let shown = &found.minimal.as_ref()?.operations;
+    for check in verdict.checks.iter().filter(|check| check.validity == Validity::Invalid) {
+        // It has only counterexamples, and may have thousands.
+        if check.checker == labrys_checker::Linearizable::NAME {
+            continue;
+        }
+        for evidence in check.violations() {
+            // It may cite both events of an operation.
+            if let Evidence::Broken(Broken { events, .. }) = evidence
+                && events.len() <= 2 * shown.len()
+                && events.iter().all(|event| *event <= found.prefix_end)
+                && shown.iter().any(|one| events.contains(&one.operation))
+            {
+                return Some((check, evidence));
+            }
+        }
+    }
+    None
 }

@@ -18,7 +18,7 @@ use crate::counterexample;
 use crate::describe::{Times, clean, count, display_name, plural, shortened};
 use crate::facts::{Facts, REASON_LIMIT};
 use crate::faults::{Fault, effects};
-use crate::proof::{Part, Proof, Statement, elided, leading_check};
+use crate::proof::{Part, Proof, Statement, elided, leading};
 use crate::violations::{Violation, describe_location, faults_before, list_faults};
 use crate::{scope, surviving};
 
@@ -224,7 +224,11 @@ fn statement_lines(out: &mut String, facts: &Facts<'_>, statement: &Statement<'_
             for shown in &statement.proof.operations {
                 let operation = &facts.operations[shown.position];
                 let context = process_and_times(facts, operation);
-                let mark = if shown.part == Part::Culprit { CULPRIT } else { "" };
+                let mark = match shown.part {
+                    Part::Culprit => CULPRIT,
+                    Part::Candidate => "  ← candidate",
+                    Part::Premise | Part::Context => "",
+                };
                 let _ = writeln!(
                     out,
                     "    #{}  {context}  {}{mark}",
@@ -266,7 +270,9 @@ fn earlier_faults(out: &mut String, facts: &Facts<'_>, proof: &Proof, events: &[
 
 fn faults_during(out: &mut String, facts: &Facts<'_>, proof: &Proof) {
     if let Some(faults) = list_faults(&facts.faults_during(proof.from_ns, proof.at_ns)) {
-        let _ = writeln!(out, "  Faults at that time: {faults}.");
+        let when =
+            if proof.operations.is_empty() { "at that time" } else { "during these operations" };
+        let _ = writeln!(out, "  Faults {when}: {faults}.");
     }
 }
 
@@ -274,10 +280,10 @@ fn faults_during(out: &mut String, facts: &Facts<'_>, proof: &Proof) {
 /// that has no evidence.
 fn other_anomalies(out: &mut String, facts: &Facts<'_>) {
     let verdict = facts.inputs.verdict;
-    let Some(leading) = leading_check(verdict) else { return };
-    let leading = match leading.violations().next() {
-        Some(evidence) => ViolationId::of_evidence(leading, evidence),
-        None => ViolationId::of_checker(&leading.checker),
+    let leading = match leading(verdict) {
+        Some((check, Some(evidence))) => ViolationId::of_evidence(check, evidence),
+        Some((check, None)) => ViolationId::of_checker(&check.checker),
+        None => return,
     };
     let mut others = violation::Violation::all(verdict);
     others.retain(|violation| violation.id != leading);
@@ -381,7 +387,7 @@ fn process_and_times(facts: &Facts<'_>, operation: &Operation<'_>) -> String {
 /// Says which levels an invalid history violates, and which are left. `None` if only the requested
 /// level is known to be violated, and nothing is known of others.
 pub(crate) fn levels(verdict: &Verdict, lists_undecided: bool) -> Option<String> {
-    let levels = leading_check(verdict)?.levels.as_ref()?;
+    let levels = leading(verdict)?.0.levels.as_ref()?;
     let has_undecided = lists_undecided && !levels.not_ruled_out.is_empty();
     let knows_others = !levels.satisfied.is_empty() || has_undecided;
     if !knows_others && levels.violated.iter().all(|level| *level == levels.requested) {

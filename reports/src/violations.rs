@@ -10,7 +10,7 @@ use labrys_sort::SharedSort as _;
 use crate::Inputs;
 use crate::describe::{display_key, sentence, shortened};
 use crate::faults::{Fault, brief, during};
-use crate::proof::Proof;
+use crate::proof::{Proof, more_direct};
 
 /// Maximum number of faults that `list_faults` names.
 const FAULTS_NAMED: usize = 5;
@@ -151,7 +151,13 @@ pub(crate) fn violations<'a>(
             .and_then(|operation| operation.key())
             .map(display_key)
             .or_else(|| key_text(&partition.key));
-        let shown = Proof::of_violation(proof, operations, prefix_end_ns);
+        let mut shown = Proof::of_violation(proof, operations, prefix_end_ns);
+        if let Some((_, Evidence::Broken(rule))) = more_direct(verdict, proof)
+            && let Some(position) =
+                rule.events.iter().filter_map(|index| find(operations, *index)).max()
+        {
+            shown.suspect(position);
+        }
         Violation { checker, proof, operation, key, shown }
     };
     let mut found = Vec::new();

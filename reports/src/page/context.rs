@@ -88,7 +88,7 @@ fn operations(facts: &Facts<'_>, proof: &Proof) -> Markup {
                                 data-operation=(operation.invoke_index())
                             {
                                 td {
-                                    @if shown.part == Part::Culprit { "✗ " }
+                                    (shown.part.sign())
                                     (operation_link(operation.invoke_index()))
                                 }
                                 td.what { (shown.description) }

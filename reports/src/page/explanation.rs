@@ -26,6 +26,7 @@ const VIOLATIONS_EXPLAINED: usize = 50;
 const STATEMENTS_DETAILED: usize = 30;
 /// Number of invariant violations and anomalies that are visible without expanding.
 const STATEMENTS_SHOWN: usize = 4;
+const CANDIDATES: &str = "This proof does not say which of those with ✗? is wrong. ";
 const NOT_TO_SCALE: &str = "Time runs to the right and is not to scale.";
 /// Number of final linearization steps that are visible without expanding.
 const STEPS_SHOWN: usize = 10;
@@ -169,6 +170,7 @@ fn caption(violation: &Violation<'_>) -> Markup {
             None => "The last operations before the violation. ",
         }
         @if let Some(omitted) = &shown.omitted { strong { (omitted) } " " }
+        @if shown.operations.iter().any(|shown| shown.part == Part::Candidate) { (CANDIDATES) }
         @if shown.operations.iter().any(|shown| shown.part == Part::Context) {
             "Dotted bars are not among them; the explanation mentions them. "
         }
@@ -363,8 +365,7 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
                 broken_invariant(facts, statement)
             }
         };
-        let has_context =
-            statement.proof.operations.iter().any(|shown| shown.part == Part::Context);
+        let has = |part| statement.proof.operations.iter().any(|shown| shown.part == part);
         let body = html! {
             div.evidence {
                 div { (evidence) }
@@ -375,7 +376,8 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
                             @if let Some(omitted) = &statement.proof.omitted {
                                 strong { (omitted) } " "
                             }
-                            @if has_context {
+                            @if has(Part::Candidate) { (CANDIDATES) }
+                            @if has(Part::Context) {
                                 "Dotted bars are not part of the violation; the explanation \
                                  mentions them. "
                             }

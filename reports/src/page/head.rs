@@ -108,8 +108,7 @@ fn faults(facts: &Facts<'_>) -> String {
     if requested.len() <= KINDS_NAMED {
         return requested.join(", ");
     }
-    let leading = facts.leading_statement().map(|first| &first.proof).or(facts.first_proof());
-    let (active, when) = match leading {
+    let (active, when) = match facts.first_proof() {
         Some(proof) => (facts.faults_during(proof.from_ns, proof.at_ns), " at the violation"),
         None => (facts.faults_during(0, u64::MAX), ""),
     };

@@ -95,8 +95,8 @@ pub fn with_link_to_index(mut start: Vec<u8>) -> Vec<u8> {
 /// invalid.
 #[must_use]
 pub fn anomaly(verdict: &Verdict) -> String {
-    let Some(check) = crate::proof::leading_check(verdict) else { return String::new() };
-    match check.violations().next() {
+    let Some((check, evidence)) = crate::proof::leading(verdict) else { return String::new() };
+    match evidence {
         Some(evidence) => evidence.anomaly().title().to_owned(),
         None => format!("Violation of {}", crate::describe::display_name(&check.checker)),
     }

@@ -17,7 +17,7 @@ use super::{CLIENTS, StepKind, Story, StoryStep};
 use crate::Inputs;
 use crate::facts::Facts;
 use crate::faults::{Family, Fault, cuts_power};
-use crate::proof::{Proof, Shown, leading_check};
+use crate::proof::{Proof, Shown, leading};
 
 /// Quotas of lines in a brief story, which must fit a screen. In order: steps that contain the
 /// violation's data, other work for its operations, stalls, unusual steps with and without
@@ -75,12 +75,11 @@ impl<'a> Subject<'a> {
     pub fn of(inputs: Inputs<'a>, wanted: Option<&ViolationId>) -> Subject<'a> {
         let _notation = inputs.history.notation().enter();
         let facts = Facts::of(inputs);
-        let checks = leading_check(inputs.verdict).into_iter().chain(&inputs.verdict.checks);
-        let mut all = checks.flat_map(|check| {
-            check
-                .violations()
-                .map(move |evidence| (ViolationId::of_evidence(check, evidence), evidence))
-        });
+        let first = leading(inputs.verdict).and_then(|(check, evidence)| Some((check, evidence?)));
+        let checks = inputs.verdict.checks.iter();
+        let others = checks.flat_map(|check| check.violations().map(move |found| (check, found)));
+        let mut all = (first.into_iter().chain(others))
+            .map(|(check, evidence)| (ViolationId::of_evidence(check, evidence), evidence));
         let (violation, evidence) =
             all.find(|(id, _)| wanted.is_none_or(|wanted| wanted == id)).unzip();
         let proof = if let Some(Evidence::NonLinearizable(found)) = evidence {
