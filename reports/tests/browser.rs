@@ -5,8 +5,11 @@ mod support;
 
 use labrys_browser::Browser;
 use labrys_checker::verdict::Validity;
+use labrys_history::History;
+use labrys_history::faults::{Action, Family, FaultEvent, Phase};
 use labrys_prerequisites::requires;
 use labrys_reports::runs::{Links, RunSummary, index};
+use labrys_reports::story::{StepKind, Story, StoryStep};
 use serde_json::json;
 
 use crate::support::{CLIENTS, HOSTILE, busy_run, hostile, run, split_brain, valid_run};
@@ -26,6 +29,12 @@ impl Opened {
         std::fs::write(opened.directory.path().join("index.html"), html).unwrap();
         opened.reload("");
         opened
+    }
+
+    /// Replaces the page, which is cheaper than another browser.
+    fn show(&mut self, html: &str, fragment: &str) {
+        std::fs::write(self.directory.path().join("index.html"), html).unwrap();
+        self.reload(fragment);
     }
 
     fn reload(&mut self, fragment: &str) {
@@ -111,7 +120,44 @@ fn links_lead_to_a_key_an_operation_and_back_to_the_violation() {
     page.wait_for_text(".range", &opening_view);
     page.browser.click(".diagram .culprit");
     page.wait_for_text(".panel", "#505");
+    for key in ["v", "e"] {
+        page.browser.click("a[href='#key=1']");
+        page.wait_for_text(".range", "key 1, ");
+        page.browser.type_into("#interactive canvas", key);
+        page.wait_for_text(".range", &format!("key {}, ", invalid.key));
+    }
+    // Hidden operations have no position, so `e` must skip them.
+    page.browser
+        .evaluate("$$('#interactive label').find(l => l.innerText.trim() == 'read').click()");
+    for _ in 0..3 {
+        page.browser.type_into("#interactive canvas", "e");
+        page.labels();
+        assert!(!page.browser.text("#interactive").contains("NaN"));
+    }
+    page.browser.type_into("#interactive canvas", "v");
+    page.browser.type_into(".search input", "2");
+    page.browser.wait_for("parseInt($('.search .soft').innerText) > 1");
     page.assert_clean();
+}
+
+/// Returns a run in which a user's fault is being applied, and has killed a node during a partition.
+fn faults_in_force() -> support::Run {
+    let mut own = FaultEvent::new(0, Action::Apply, Phase::Invoke, Family::Own);
+    own.details.name = Some("replace".to_owned());
+    let applied = |id, family, what: &str, took_effect, within| {
+        let mut event = FaultEvent::new(id, Action::Apply, Phase::Complete, family);
+        event.details.what = what.to_owned();
+        event.details.took_effect = Some(took_effect);
+        event.details.within = within;
+        event
+    };
+    let events = [
+        own,
+        applied(1, Family::Partition, "partition n1 | n2 n3", false, None),
+        applied(2, Family::Kill, "kill n3", true, Some(0)),
+    ];
+    let events = (0..).zip(events).map(|(index, event)| event.draft().at(index, index * 1_000));
+    support::Run { history: History::from_validated(events.collect()), ..valid_run() }
 }
 
 #[requires("a browser")]
@@ -145,6 +191,39 @@ fn the_page_names_the_node_at_fault_and_its_logs_follow_the_timeline() {
     page.wait_for_text("#log-viewer", "1 of ");
     page.browser.click("#log-viewer tbody button");
     page.wait_for_text(".range", "8.750000 s – 9.250000 s");
+
+    let mut run = split_brain();
+    run.description.logs[0].text = run.description.logs[0].text.repeat(7);
+    page.show(&run.rendered().index_html, "");
+    page.browser.type_into("#log-viewer input", "tick");
+    page.wait_for_text("#log-viewer", "700 of ");
+    page.browser.click("#log-viewer .toolbar button:last-child");
+    page.wait_for_text("#log-viewer", "showing 401 to 700");
+    page.wait_for_text("#log-viewer", "tick 99");
+
+    // Three operations in ten seconds.
+    let labels = |id| format!("$$('#{id} text').map(text => text.textContent.trim())");
+    let rates = format!("{}.filter(text => /^[0-9.]+$/.test(text))", labels("rate"));
+    let rates: Vec<String> = serde_json::from_value(page.browser.evaluate(&rates)).unwrap();
+    assert!(rates.len() > 4 && rates.windows(2).all(|pair| pair[0] != pair[1]), "{rates:?}");
+    let latencies = format!("{}.filter(text => / ms$/.test(text)).length", labels("latency"));
+    assert!(page.browser.evaluate(&latencies).as_u64() >= Some(4), "two in each panel");
+    let widths = "$$('#latency polyline[stroke-width=\"2\"]').map(line => line.getBBox().width)";
+    assert_eq!(page.browser.evaluate(&format!("Math.max(...{widths}) < 30")), true);
+
+    let live = labrys_reports::runs::live(&faults_in_force().inputs(), true);
+    page.show(&live.replace("setTimeout(refresh", "void (refresh"), "");
+    let rows = "$$('#faults tbody tr').map(row => row.className + row.innerText.trim())";
+    let rows: Vec<String> = serde_json::from_value(page.browser.evaluate(rows)).unwrap();
+    let expected = [
+        ["replace\treplace\t", "(being applied)"],
+        ["partkill\tkill n3 (part of replace)", "(active)\t✓ yes"],
+        ["partition\tpartition n1 | n2 n3", "(active)\tnot known yet"],
+    ];
+    for (row, [start, state]) in rows.iter().zip(expected) {
+        assert!(row.starts_with(start) && row.contains(state), "{rows:?}");
+    }
+    assert_eq!(page.browser.text(".tiles li:last-child strong"), rows.len().to_string());
     page.assert_clean();
 }
 
@@ -167,7 +246,23 @@ fn the_address_restores_the_view() {
     let fragment = page.browser.evaluate("location.hash");
     assert_eq!((&before[2], &before[3]), (&json!("node"), &json!("n1")));
     page.reload(fragment.as_str().unwrap());
-    page.browser.wait_for(&format!("JSON.stringify({view}) == JSON.stringify({before})"));
+    let is_restored = format!("JSON.stringify({view}) == JSON.stringify({before})");
+    page.browser.wait_for(&is_restored);
+
+    // In a low window the lanes scroll.
+    let low = json!({ "width": 1400, "height": 300, "deviceScaleFactor": 1, "mobile": false });
+    page.browser.call("Emulation.setDeviceMetricsOverride", low);
+    page.show(&run().rendered().index_html, "#op=505&time=stretched&window=0_1");
+    page.browser.wait_for(READY);
+    page.browser.evaluate("$('.scroller').scrollTop = 7");
+    page.browser.wait_for("location.hash.includes('scroll=7&')");
+    page.browser.click("nav a[href='#logs']");
+    page.browser.wait_for("location.hash.includes('section=logs')");
+    let fragment = page.browser.evaluate("location.hash");
+    page.reload(fragment.as_str().unwrap());
+    page.wait_for_text(".panel", "#505");
+    page.browser.wait_for("$('.scroller').scrollTop == 7");
+    page.browser.wait_for("Math.abs($('#logs').getBoundingClientRect().top) < 60");
     page.assert_clean();
 }
 
@@ -284,6 +379,8 @@ fn the_index_sorts_filters_and_groups_runs() {
             validity: Some(if is_invalid { Validity::Invalid } else { Validity::Valid }),
             violations: is_invalid
                 .then(|| labrys_reports::ViolationSummary {
+                    name: "a-known-bug".to_owned(),
+                    in_report: Some("no-crashes".to_owned()),
                     message: HOSTILE.to_owned(),
                     known: Some(HOSTILE.to_owned()),
                     ..Default::default()
@@ -317,5 +414,29 @@ fn the_index_sorts_filters_and_groups_runs() {
     );
     page.browser.click(".groups a");
     page.wait_for_text("#matches", "10 of 1,000 runs");
+
+    let phone = json!({ "width": 400, "height": 900, "deviceScaleFactor": 1, "mobile": false });
+    page.browser.call("Emulation.setDeviceMetricsOverride", phone);
+    let fits = "$$('.scroll').every(box => box.scrollWidth <= box.clientWidth)";
+    page.browser.wait_for(fits);
+
+    // The link of a group opens its violation, even if the report leads with another.
+    let link = page.browser.evaluate("$('.groups td:last-child a').hash");
+    let mut run = split_brain();
+    run.verdict.checks.push(support::broken("no-crashes", "n2 has crashed", vec![0]));
+    let step = StoryStep {
+        time_ns: 0,
+        node: "n1".to_owned(),
+        thread: None,
+        kind: StepKind::Blocked("n2".to_owned()),
+        what: "a long sentence ".repeat(9),
+        data: String::new(),
+        binary_bytes: None,
+        file: None,
+    };
+    run.description.story = Some(Story { violation: None, brief: vec![step], full: Vec::new() });
+    page.show(&run.rendered().index_html, link.as_str().unwrap());
+    page.browser.wait_for("$$('.violation[open] > summary').at(-1).innerText.includes('n2 has')");
+    page.browser.wait_for(&fits.replace(".scroll'", "#story .scroll'"));
     page.assert_clean();
 }

@@ -5,5 +5,6 @@ mod cycle;
 mod hostile;
 mod lamport;
 mod page;
+mod samples;
 mod summary;
 mod support;

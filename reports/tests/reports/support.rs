@@ -337,3 +337,9 @@ pub fn hostile() -> Rendered {
     let (history, verdict, run) = hostile_run();
     render(&Inputs { history: &history, verdict: &verdict, run: &run })
 }
+
+/// Returns the verdict of a checker that has found a broken rule, with these events.
+pub fn broken(checker: &str, what: &str, events: Vec<u64>) -> CheckVerdict {
+    let evidence = vec![Evidence::broken(Anomaly::BrokenInvariant, what.to_owned(), events)];
+    CheckVerdict { evidence, ..check(checker, Validity::Invalid, what, Vec::new()) }
+}
