@@ -283,6 +283,13 @@ fn cases() -> Vec<Case> {
             254,
             "has no function",
         ),
+        (
+            "own-functions.edn",
+            edn("0 enqueue 3; 0 size nil → 1"),
+            "",
+            254,
+            "elif op.f == \"size\":\n        if op.unknown or op.result == ?:",
+        ),
         ("strict.edn", stale("0", "1"), "--consistency strict-serializable", 1, READ_7),
         (
             "wrapped.json",

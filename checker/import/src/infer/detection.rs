@@ -34,7 +34,7 @@ pub(super) fn model(
     }
     let limit = if are_transactions { sampled } else { usize::MAX };
     let operations: Vec<Operation<'_>> = history.each_operation().take(limit).collect();
-    detect(&operations).map(Some)
+    detect(&operations, history).map(Some)
 }
 
 /// Detects the data model with which to check the transactions' isolation level.
@@ -48,7 +48,10 @@ fn data_model(history: &History, sampled: usize) -> Result<DataModel, CheckError
 
 /// Returns the model that the operations imply. Fails unless a model recognizes their shape, or
 /// exactly one fits.
-fn detect(operations: &[Operation<'_>]) -> Result<&'static Declaration, CheckError> {
+fn detect(
+    operations: &[Operation<'_>],
+    history: &History,
+) -> Result<&'static Declaration, CheckError> {
     if operations.is_empty() {
         return Ok(ModelId::Register.declaration());
     }
@@ -80,8 +83,9 @@ fn detect(operations: &[Operation<'_>]) -> Result<&'static Declaration, CheckErr
         )),
         ([], None) => unfit(format!(
             "cannot detect the model: no model supports all of {}. Rename a function with \
-             --function NAME=FUNCTION",
-            sample.functions.join(", ")
+             --function NAME=FUNCTION{}",
+            sample.functions.join(", "),
+            super::own_model::advice(history)
         )),
         (several, _) => {
             let names: Vec<&str> = several.iter().map(|model| model.name).collect();

@@ -22,6 +22,7 @@ mod endings;
 mod independence;
 mod input;
 mod notes;
+mod own_model;
 mod readings;
 mod spellings;
 mod timeouts;
@@ -171,7 +172,8 @@ fn judge(
             if !question.is_run =>
         {
             let message = format!(
-                "{error}. If the file has another name for one of these, map it with --function"
+                "{error}. If the file has another name for one of these, map it with --function{}",
+                own_model::advice(history)
             );
             let event = Some(event);
             Err(CheckError::Record { message, offset: None, event, remedies: Vec::new() })
