@@ -16,6 +16,7 @@ mod counting;
 mod explain;
 mod growing;
 mod log;
+mod matching;
 mod pairing;
 mod priority_queue;
 mod queue;
@@ -88,9 +89,23 @@ pub(crate) fn check_operations(
                 }))
             }
         }),
-        None => pairing::linearization(class, intervals, meter)?.map(Ok),
+        None => guessed(class, intervals, meter)?.map(Ok),
     };
     Ok(outcome.map(|outcome| Checked { algorithm, outcome, peak_bytes: account.peak_bytes() }))
+}
+
+/// Returns a linearization of a history with repeated values, if a heuristic finds one.
+fn guessed(
+    class: &Class,
+    intervals: &[RoleInterval<'_>],
+    meter: &Meter<'_>,
+) -> Result<Option<Vec<u32>>, Exhausted> {
+    if *class == Class::Queue
+        && let Some(order) = matching::linearization(intervals, meter)?
+    {
+        return Ok(Some(order));
+    }
+    pairing::linearization(class, intervals, meter)
 }
 
 /// Decides `intervals` without locating a violation. Returns `None` if no algorithm applies.
