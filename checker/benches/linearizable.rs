@@ -61,9 +61,13 @@ fn main() {
         Some("general") => Algorithm::General,
         Some("best") => Algorithm::BestFirst,
         Some("plain") => Algorithm::Plain,
+        Some("guided") => Algorithm::Guided,
+        Some("sweep") => Algorithm::Sweep,
         Some("depth") => Algorithm::DepthFirst,
         Some("breadth") => Algorithm::BreadthFirst,
-        Some(other) => panic!("{other}: auto, general, depth or breadth"),
+        Some(other) => {
+            panic!("{other}: auto, general, best, plain, guided, sweep, depth or breadth")
+        }
     };
     let mut number =
         |default: u64| arguments.next().map_or(default, |text| text.parse().expect("a number"));

@@ -182,16 +182,20 @@ impl<'s> Stepper<'s> {
         Stepper { machine, meter, steps_left: Cell::new(u64::MAX) }
     }
 
-    fn step(&self, state: &State, call: Call) -> Result<Option<State>, Exhausted> {
+    /// Returns the model's answer, or `None` if it fails. No real order may reach `state`.
+    fn answer(&self, state: &State, call: Call) -> Result<Option<Option<State>>, Exhausted> {
         self.steps_left.set(self.steps_left.get().checked_sub(1).ok_or(Exhausted::Steps)?);
         self.meter.check_time()?;
-        let next = self.machine.step(state, &call);
-        // A model that was interrupted by the time limit refuses the step, which must not be taken
-        // for its answer.
-        if next.is_none() {
+        let answers = self.machine.speculate(&mut std::iter::once((state, call)));
+        if answers.is_none() {
             self.meter.check_time()?;
         }
-        Ok(next)
+        Ok(answers.and_then(|answers| answers.into_iter().next()))
+    }
+
+    /// Returns the next state, if the model is known to accept `call`.
+    fn step(&self, state: &State, call: Call) -> Result<Option<State>, Exhausted> {
+        Ok(self.answer(state, call)?.flatten())
     }
 
     /// Applies those `calls` that are legal in turn.
@@ -228,7 +232,10 @@ impl<'s> Stepper<'s> {
             }
             for (at, interval) in waiting().filter(|(_, interval)| interval.invoked_at <= deadline)
             {
-                let Some(next) = self.step(&state, interval.call)? else { continue };
+                let Some(answer) = self.answer(&state, interval.call)? else {
+                    return Ok(Searched::Undecided);
+                };
+                let Some(next) = answer else { continue };
                 were_legal |= 1 << at;
                 if seen.insert((done | 1 << at, next.clone())) {
                     stack.push((done | 1 << at, next));

@@ -9,6 +9,8 @@
 //!   flight*.
 //! - [`solve`] runs all searches side by side (`portfolio`), and is never much slower than `plain`,
 //!   the algorithm of Porcupine.
+//! - `guided` finds an order by asking the model about operations that share `values`. `sweep` and
+//!   `independence` can only refute. All three use the model through an `oracle`.
 //! - `best_first` is the search for models that declare nothing, and for many crashed operations.
 //! - [`search`] is the depth-first search, with the proof that its pruning is complete.
 //! - [`breadth`] is the breadth-first search; [`frontier`] and [`path`] are its data structures.
@@ -32,9 +34,14 @@ mod crashed;
 mod difference;
 pub mod domain;
 pub mod frontier;
+mod guided;
+mod independence;
 mod interval;
+mod lane;
 mod machine;
 mod memo;
+mod mention;
+mod oracle;
 pub mod order;
 pub mod path;
 mod plain;
@@ -44,11 +51,16 @@ pub mod race;
 mod refine;
 pub mod search;
 mod stepper;
+mod sweep;
+mod timeline;
 pub mod turns;
 mod uses;
+mod values;
 
 pub use difference::differing;
+pub use independence::{Finding, Independence};
 pub use interval::{Completed, Interval};
 pub use machine::{Call, Influence, Machine, State};
+pub use mention::Mention;
 pub use portfolio::solve;
 pub use race::{Algorithm, Turn};

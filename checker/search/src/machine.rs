@@ -6,11 +6,14 @@
 use std::any::Any;
 use std::fmt::Debug;
 use std::hash::{BuildHasher, Hash, Hasher};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use rustc_hash::FxBuildHasher;
 
 use crate::budget::{Exhausted, Meter};
+use crate::independence::Independence;
+use crate::mention::Mention;
 use crate::problem::Problem;
 
 /// A sequential specification, together with the calls of one history.
@@ -26,6 +29,33 @@ pub trait Machine {
 
     /// Estimates the bytes that `state` occupies, excluding those shared with other states.
     fn heap_bytes(&self, state: &State) -> usize;
+
+    /// Answers the first of `steps` as [`Machine::step`] does, and as many more as is efficient.
+    /// No real order may reach their states, so the model may fail: then this returns `None`.
+    fn speculate(
+        &self,
+        steps: &mut dyn Iterator<Item = (&State, Call)>,
+    ) -> Option<Vec<Option<State>>> {
+        let (state, call) = steps.next()?;
+        catch_unwind(AssertUnwindSafe(|| vec![self.step(state, &call)])).ok()
+    }
+
+    /// Returns whether a failure in [`Machine::speculate`] would put an end to the model. No search
+    /// then speculates.
+    fn is_fragile(&self) -> bool {
+        false
+    }
+
+    /// Returns the parts of the arguments and the result of `call`. They only guide the search,
+    /// unless the values are declared independent.
+    fn mentions(&self, _call: &Call) -> Vec<Mention> {
+        Vec::new()
+    }
+
+    /// Returns whether a legal sequence stays legal without all calls that mention some values.
+    fn independence(&self) -> Independence {
+        Independence::Inapplicable
+    }
 
     /// Returns whether `call` changes no state in which it is legal.
     fn is_pure(&self, _call: &Call) -> bool {

@@ -1,39 +1,73 @@
 //! Runs all searches side by side, so that the first to finish decides.
 //!
-//! Three lanes share the work: the plain algorithm ([`crate::plain`]), the best-first search
-//! ([`crate::best_first`]), and the depth-first and breadth-first searches under [`crate::refine`].
-//! Work is counted in steps, not in time, so the same lane wins on every machine.
+//! Five lanes share the work: the plain algorithm ([`crate::plain`]), the best-first search
+//! ([`crate::best_first`]), the guided search ([`crate::guided`]), the merged sweep
+//! ([`crate::sweep`]), and a *main* lane with the depth-first and breadth-first searches under
+//! [`crate::refine`]. Work is counted in steps, not in time, so the same lane wins on every machine.
+//!
+//! The first two begin alone, because most partitions are easy. Once they fall behind, the next two
+//! join. From then on the *favourite* gets a bonus: the lane with the least work for each level, among
+//! those that are not stuck.
 //!
 //! # The guarantee
 //!
-//! For each step of the plain algorithm, the best-first search gets three and the third lane one.
-//! So if the plain algorithm decides a partition in p steps of the model, **[`solve`] takes at most
-//! 5p**, plus what a lane overshoots its last share by: a few steps for each pair of operations
-//! that are in flight or crashed at one level, and a replay of the order found. This needs no
+//! For each step of the plain algorithm, the other lanes together get seven. So if the plain
+//! algorithm decides a partition in p steps of the model, **[`solve`] takes at most 8p**, plus terms
+//! that grow only polynomially: the bonus, which is bounded for each level that a lane reaches; the
+//! preparation of the guided search; and what a lane overshoots its last share by. This needs no
 //! declaration by the model, and holds on every history as long as the plain algorithm stays within
 //! the memory limit.
 //!
-//! For a well-known data type ([`Machine::is_well_known`]) the third lane nearly always wins, so
-//! each of the others gets only one step for 64 of its own.
+//! For a well-known data type ([`Machine::is_well_known`]) the main lane nearly always wins, so
+//! the others get only a few steps for 64 of its own.
 
 use std::cell::RefCell;
+use std::time::Duration;
 
-use crate::best_first::BestFirst;
-use crate::budget::{Account, Exhausted, Meter, Pace};
+use crate::budget::{Exhausted, Meter, Pace};
+use crate::guided;
+use crate::independence::{Finding, Independence, find_breach};
+use crate::lane::{Kind, Lane, Refutation, Rival};
 use crate::machine::Machine;
-use crate::plain::Plain;
+use crate::oracle::RETIRED;
 use crate::problem::Problem;
 use crate::race::{Algorithm, Solved, Turn};
 use crate::refine::refine;
-use crate::search::Found;
+use crate::search::{Found, Taken};
 
-/// The third lane's share of the work. The shares of the others are relative to it.
+/// The main lane's share of the work. The shares of the others are relative to it.
 const UNIT: u64 = 64;
-/// The pair (a, b) delays the third lane by a × the number of completed operations + b steps. Most
+/// The pair (a, b) delays the main lane by a × the number of completed operations + b steps. Most
 /// partitions are decided by then.
 const HEAD_START: (u64, u64) = (16, 1 << 14);
+/// The pair (a, b): the first lanes have fallen behind after a × their furthest level + b steps.
+const EASY_PACE: (u64, u64) = (2, 1 << 8);
 /// Work of a lane between two checks of the budget.
 const WORK_PER_CHECK: u64 = 64;
+/// The pair (a, b) limits the search for an order that reaches a proven bound to a × that level + b
+/// steps.
+const LOCATING: (u64, u64) = (48, 1 << 14);
+/// The time for that search, and for testing a declaration, even if the check's own is up.
+const AFTERMATH: Duration = Duration::from_secs(3);
+
+/// Who gets how much work.
+#[derive(Clone, Copy)]
+struct Shares {
+    first: &'static [(Kind, u64)],
+    joining: &'static [(Kind, u64)],
+    bonus: u64,
+}
+
+const BLACK_BOX: Shares = Shares {
+    first: &[(Kind::BestFirst, 3 * UNIT), (Kind::Plain, UNIT)],
+    joining: &[(Kind::Guided, 2 * UNIT), (Kind::Sweep, UNIT)],
+    bonus: 64 * UNIT,
+};
+const WELL_KNOWN: Shares = Shares {
+    first: &[(Kind::BestFirst, 1), (Kind::Plain, 1)],
+    joining: &[(Kind::Guided, 16), (Kind::Sweep, 2)],
+    bonus: UNIT,
+};
 
 /// Decides `problem` within the budget and the turn.
 pub fn solve(
@@ -43,78 +77,70 @@ pub fn solve(
     meter: &Meter<'_>,
     turn: Turn<'_>,
 ) -> Solved {
-    let rivals = |shares: &[(Kind, u64)]| Rivals::new(model, problem, meter, turn, shares);
-    let alone = |kind| {
-        let mut rivals = rivals(&[(kind, UNIT)]);
+    let rivals = |shares| Rivals::new(model, problem, meter, turn, shares);
+    let alone = |first| {
+        let mut rivals = rivals(Shares { first, joining: &[], bonus: 0 });
         rivals.run_alone(u64::MAX);
         rivals.solved()
     };
-    match algorithm {
+    let solved = match algorithm {
         Algorithm::DepthFirst | Algorithm::BreadthFirst => {
             refine(model, problem, algorithm, meter, turn)
         }
-        Algorithm::Plain => alone(Kind::Plain),
-        Algorithm::BestFirst => alone(Kind::BestFirst),
+        Algorithm::Plain => alone(&[(Kind::Plain, UNIT)]),
+        Algorithm::BestFirst => alone(&[(Kind::BestFirst, UNIT)]),
+        Algorithm::Guided => alone(&[(Kind::Guided, UNIT)]),
+        Algorithm::Sweep => alone(&[(Kind::Sweep, UNIT)]),
         Algorithm::Auto | Algorithm::General if model.is_well_known() => {
-            // The third lane counts the turn itself, in configurations.
-            Rivals { limit: u64::MAX, ..rivals(&[(Kind::BestFirst, 1), (Kind::Plain, 1)]) }
-                .beside_third(turn.steps)
+            // The main lane counts the turn itself, in configurations.
+            Rivals { limit: u64::MAX, ..rivals(WELL_KNOWN) }.beside_main(turn.steps)
         }
         Algorithm::Auto | Algorithm::General => {
-            let mut rivals = rivals(&[(Kind::BestFirst, 3 * UNIT), (Kind::Plain, UNIT)]);
-            rivals.run_alone(HEAD_START.0 * problem.entries.len() as u64 + HEAD_START.1);
-            if rivals.end.is_some() { rivals.solved() } else { rivals.beside_third(u64::MAX) }
+            let mut rivals = rivals(BLACK_BOX);
+            rivals.run_alone(head_start(problem));
+            if rivals.end.is_some() { rivals.solved() } else { rivals.beside_main(u64::MAX) }
         }
+    };
+    match (&solved.found, model.independence(), &solved.finding) {
+        // A false declaration is refused on easy histories too, where it is easier to understand.
+        (
+            Found::Linearization(path) | Found::Nothing { longest: path, .. },
+            Independence::Declared,
+            None,
+        ) if !model.is_fragile() => {
+            let breach = breach(model, problem, path, meter).ok().flatten();
+            Solved { finding: breach.map(Finding::Breach), ..solved }
+        }
+        _ => solved,
     }
 }
 
-/// A search that can be paused.
-pub(crate) trait Rival {
-    /// Runs until it has an answer, or else until its work is at least `until`.
-    fn run(&mut self, until: u64) -> Result<Option<Found>, Exhausted>;
-    /// Returns the work so far, which is at least the number of the model's steps.
-    fn work(&self) -> u64;
-    /// Returns the furthest level that it has reached.
-    fn furthest(&self) -> u32;
-    /// Returns the approximate memory in use.
-    fn bytes(&self) -> usize;
+fn head_start(problem: &Problem) -> u64 {
+    HEAD_START.0 * problem.entries.len() as u64 + HEAD_START.1
 }
 
-#[derive(Clone, Copy)]
-enum Kind {
-    Plain,
-    BestFirst,
+fn breach(
+    model: &dyn Machine,
+    problem: &Problem,
+    path: &[Taken],
+    meter: &Meter<'_>,
+) -> Result<Option<Vec<u32>>, Exhausted> {
+    meter.with_more_time(AFTERMATH, |meter| find_breach(model, problem, path, meter))
 }
 
-impl Kind {
-    /// Returns the algorithm's name in verdicts.
-    fn name(self) -> &'static str {
-        match self {
-            Kind::Plain => "plain",
-            Kind::BestFirst => "best-first",
-        }
-    }
-}
-
-struct Lane<'p> {
-    kind: Kind,
-    share: u64,
-    /// Built when it first gets work.
-    search: Option<Box<dyn Rival + 'p>>,
-    account: Account<'p>,
-}
-
-/// The first two lanes. The third cannot be paused, so it runs them whenever it reports its work.
+/// The lanes that can be paused. The main one cannot, so it runs them whenever it reports its work.
 struct Rivals<'p> {
     model: &'p dyn Machine,
     problem: &'p Problem,
     meter: &'p Meter<'p>,
     pace: Pace<'p>,
     turn: Turn<'p>,
-    /// A lane that runs out of memory is removed, which frees its memory for the others.
+    /// A lane that runs out of memory or retires is removed, which frees its memory for the others.
     lanes: Vec<Lane<'p>>,
+    /// The lanes in `shares.joining` have not joined yet.
+    shares: Shares,
     out_of_memory: Option<Exhausted>,
-    /// The work that the third lane has done, or could have done.
+    /// The work that the main lane has done, or could have done.
     clock: u64,
     /// The value of `clock` at which the turn is over.
     limit: u64,
@@ -122,6 +148,11 @@ struct Rivals<'p> {
     peak_bytes: usize,
     /// The lane that ran last.
     last: Kind,
+    /// A level that no order gets past, and the lane that proved it.
+    bound: Option<(u32, Kind)>,
+    /// The level at which a lane has found some operations illegal by themselves.
+    suspected: Option<u32>,
+    finding: Option<Finding>,
     /// The answer, or the reason why all lanes must stop.
     end: Option<Found>,
 }
@@ -132,32 +163,34 @@ impl<'p> Rivals<'p> {
         problem: &'p Problem,
         meter: &'p Meter<'p>,
         turn: Turn<'p>,
-        shares: &[(Kind, u64)],
+        shares: Shares,
     ) -> Self {
-        let lane = |&(kind, share): &(Kind, u64)| Lane {
-            kind,
-            share,
-            search: None,
-            account: Account::open(meter),
-        };
         Rivals {
             model,
             problem,
             meter,
             pace: Pace::new(meter),
             turn,
-            lanes: shares.iter().map(lane).collect(),
+            lanes: shares
+                .first
+                .iter()
+                .map(|&(kind, share)| Lane::new(kind, share, meter))
+                .collect(),
+            shares,
             out_of_memory: None,
             clock: 0,
             limit: turn.steps,
             furthest: 0,
             peak_bytes: 0,
-            last: shares[0].0,
+            last: shares.first[0].0,
+            bound: None,
+            suspected: None,
+            finding: None,
             end: None,
         }
     }
 
-    /// Runs without the third lane until the clock shows `until`, or the lanes end.
+    /// Runs without the main lane until the clock shows `until`, or the lanes end.
     fn run_alone(&mut self, until: u64) {
         // Short rounds at first, so that the guarantee holds for easy partitions too.
         while self.clock < until
@@ -166,41 +199,46 @@ impl<'p> Rivals<'p> {
         {}
     }
 
-    /// Runs the third lane for at most `steps` configurations, and the others beside it.
-    fn beside_third(self, steps: u64) -> Solved {
+    /// Runs the main lane for at most `steps` configurations, and the others beside it.
+    fn beside_main(self, steps: u64) -> Solved {
         let Rivals { model, problem, meter, .. } = self;
         let rivals = RefCell::new(self);
         let turn = Turn { steps, is_wanted: &|work| rivals.borrow_mut().advance(work) };
-        let third = refine(model, problem, Algorithm::General, meter, turn);
+        let main = refine(model, problem, Algorithm::General, meter, turn);
         let mut rivals = rivals.into_inner();
-        rivals.furthest = rivals.furthest.max(third.furthest);
-        rivals.peak_bytes = rivals.peak_bytes.max(third.peak_bytes);
+        rivals.furthest = rivals.furthest.max(main.furthest);
+        rivals.peak_bytes = rivals.peak_bytes.max(main.peak_bytes);
         // A bound proves a violation without showing where it begins. If only the turn is over, the
         // next one may show that, so the bound is then withheld.
-        match third.found {
+        match main.found {
             Found::GivenUp(Exhausted::Decided) => {}
-            Found::GivenUp(memory @ Exhausted::Memory(_)) if third.bound.is_none() => {
+            Found::GivenUp(exhausted) if rivals.bound.is_some() => {
+                rivals.end = Some(Found::GivenUp(exhausted))
+            }
+            Found::GivenUp(memory @ Exhausted::Memory(_)) if main.bound.is_none() => {
                 rivals.out_of_memory = Some(memory);
                 rivals.limit = rivals.limit.min(rivals.clock.saturating_add(steps));
                 rivals.run_alone(u64::MAX);
             }
-            Found::GivenUp(Exhausted::Steps) if third.configurations >= steps => {
-                return Solved { bound: None, ..third };
+            Found::GivenUp(Exhausted::Steps) if main.configurations >= steps => {
+                return Solved { bound: None, ..main };
             }
             Found::GivenUp(_) | Found::Linearization(_) | Found::Nothing { .. } => {
                 let configurations =
-                    if model.is_well_known() { third.configurations } else { rivals.clock };
+                    if model.is_well_known() { main.configurations } else { rivals.clock };
+                let is_undecided = matches!(main.found, Found::GivenUp(_)) && main.bound.is_none();
                 return Solved {
+                    finding: rivals.finding.filter(|_| is_undecided),
                     configurations,
                     furthest: rivals.furthest,
                     peak_bytes: rivals.peak_bytes,
-                    ..third
+                    ..main
                 };
             }
         }
         let solved = rivals.solved();
         let is_postponed = solved.found == Found::GivenUp(Exhausted::Steps);
-        Solved { bound: if is_postponed { None } else { third.bound }, ..solved }
+        Solved { bound: solved.bound.or(main.bound.filter(|_| !is_postponed)), ..solved }
     }
 
     /// Advances the clock by `work`, and gives each lane its share. Returns `false` if all lanes
@@ -220,11 +258,22 @@ impl<'p> Rivals<'p> {
         if self.clock >= self.limit {
             return Err(Exhausted::Steps);
         }
-        self.clock = self.limit.min(self.clock.saturating_add(work));
+        let work = work.min(self.limit - self.clock);
+        self.clock += work;
+        self.allot(work);
         let mut number = 0;
         while number < self.lanes.len() {
-            match self.run_lane(number) {
-                Ok(None) => number += 1,
+            let found = self.run_lane(number);
+            let refutation = self.lanes[number].search.as_mut().and_then(|lane| lane.refutation());
+            let is_over = refutation.as_ref().is_some_and(|claim| {
+                claim.operations.is_none() || self.model.independence() == Independence::Declared
+            });
+            if let Some(found) = refutation.and_then(|claim| self.weigh(claim, number)) {
+                return Ok(Some(found));
+            }
+            match found {
+                Ok(None) if !is_over => number += 1,
+                Ok(None) | Err(RETIRED) => drop(self.lanes.remove(number)),
                 Err(memory @ Exhausted::Memory(_)) => {
                     self.lanes.remove(number);
                     self.out_of_memory = Some(memory);
@@ -235,19 +284,44 @@ impl<'p> Rivals<'p> {
         Ok(None)
     }
 
+    /// Raises the allowances of the lanes by their shares of `work`.
+    fn allot(&mut self, work: u64) {
+        let Rivals { model, problem, meter, .. } = *self;
+        let joins_at = match model.is_well_known() {
+            true => head_start(problem),
+            false => EASY_PACE.0 * u64::from(self.furthest) + EASY_PACE.1,
+        };
+        if self.clock > joins_at && !model.is_fragile() {
+            let joining = std::mem::take(&mut self.shares.joining).iter();
+            self.lanes.extend(joining.map(|&(kind, share)| Lane::new(kind, share, meter)));
+        }
+        for lane in &mut self.lanes {
+            lane.allowance = lane.allowance.saturating_add(work.saturating_mul(lane.share));
+        }
+        let advancing = self.lanes.iter_mut().filter(|lane| lane.work() < lane.stuck_at(problem));
+        if let Some(favourite) = advancing.min_by_key(|lane| lane.price())
+            && self.shares.joining.is_empty()
+        {
+            let with_bonus =
+                favourite.allowance.saturating_add(work.saturating_mul(self.shares.bonus));
+            let most = favourite.stuck_at(problem) * UNIT;
+            favourite.allowance = favourite.allowance.max(with_bonus.min(most));
+        }
+    }
+
     fn run_lane(&mut self, number: usize) -> Result<Option<Found>, Exhausted> {
         let Rivals { model, problem, meter, .. } = *self;
-        let Lane { kind, share, search, account } = &mut self.lanes[number];
-        let due = self.clock.saturating_mul(*share) / UNIT;
+        let Lane { kind, share, allowance, search, account, record } = &mut self.lanes[number];
+        let due = *allowance / UNIT;
         // Building a search takes time in proportion to the history. A lane with a small share
         // waits until that is negligible.
         if *share < UNIT && self.clock < 4 * problem.entries.len() as u64 {
             return Ok(None);
         }
-        let search = search.get_or_insert_with(|| match kind {
-            Kind::Plain => Box::new(Plain::new(model, problem, meter)),
-            Kind::BestFirst => Box::new(BestFirst::new(model, problem, meter)),
-        });
+        let search = match search {
+            Some(search) => search,
+            None => search.insert(kind.build(model, problem, meter)?),
+        };
         while search.work() < due {
             self.last = *kind;
             let before = search.work();
@@ -255,25 +329,104 @@ impl<'p> Rivals<'p> {
             self.peak_bytes = self.peak_bytes.max(meter.held_bytes());
             booked?;
             let found = search.run(due.min(before + WORK_PER_CHECK));
-            self.furthest = self.furthest.max(search.furthest());
+            if search.furthest() > record.0 {
+                *record = (search.furthest(), search.work());
+            }
+            // The sweep gets past levels that no order does.
+            if *kind != Kind::Sweep {
+                self.furthest = self.furthest.max(search.furthest());
+            }
             if let Some(found) = found? {
                 return Ok(Some(found));
+            }
+            if search.work() == before {
+                break;
             }
             self.pace.work((search.work() - before) as usize)?;
         }
         Ok(None)
     }
 
+    /// Takes up the claim of a lane. Returns the answer, if that settles it.
+    fn weigh(&mut self, claim: Refutation, lane: usize) -> Option<Found> {
+        let Rivals { model, problem, meter, .. } = *self;
+        let Refutation { bound, operations } = claim;
+        if let Some(operations) = operations {
+            if self.suspected.replace(bound).is_some() {
+                return None;
+            }
+            let path = self.lanes[lane].search.as_ref()?.longest()?;
+            let is_declared = model.independence() == Independence::Declared;
+            // Operations prove nothing, and are not even suspects, unless the model passes the test.
+            self.finding = match (breach(model, problem, &path, meter).ok()?, is_declared) {
+                (Some(breach), true) => Some(Finding::Breach(breach)),
+                (Some(_), false) => None,
+                (None, true) => Some(Finding::Proof(operations)),
+                (None, false) => Some(Finding::Suspects(operations)),
+            };
+            match self.finding {
+                Some(Finding::Proof(_)) => {}
+                Some(Finding::Breach(_)) => return Some(Found::GivenUp(Exhausted::Decided)),
+                Some(Finding::Suspects(_)) | None => return None,
+            }
+        }
+        self.bound = Some((bound, self.lanes[lane].kind));
+        // The violation is proven now, and the suspects show it.
+        if let (Some(Finding::Suspects(operations)), true) =
+            (&self.finding, self.suspected == Some(bound))
+        {
+            self.finding = Some(Finding::Proof(operations.clone()));
+        }
+        if let Some(longest) = self.order_up_to(bound) {
+            return Some(Found::Nothing { level: bound, longest });
+        }
+        if let Some(Finding::Proof(_)) = self.finding {
+            return Some(Found::GivenUp(Exhausted::Steps));
+        }
+        // The first violation may be earlier, and another lane may yet locate it.
+        self.limit = self.limit.min(2 * self.clock + head_start(problem));
+        None
+    }
+
+    /// Returns an order that reaches the level `bound`, if the guided search finds one soon.
+    fn order_up_to(&self, bound: u32) -> Option<Vec<Taken>> {
+        let searches = self.lanes.iter().filter_map(|lane| lane.search.as_ref());
+        let mut there = searches.filter(|search| search.furthest() == bound);
+        there.find_map(|search| search.longest()).or_else(|| {
+            // Without the wrong result, which may have misled it.
+            self.meter.with_more_time(AFTERMATH, |meter| {
+                let mut search =
+                    guided::Search::new(self.model, self.problem, meter, bound).ok()?;
+                match search.run(LOCATING.0 * u64::from(bound) + LOCATING.1).ok()?? {
+                    Found::Linearization(path) => Some(path),
+                    Found::Nothing { .. } | Found::GivenUp(_) => None,
+                }
+            })
+        })
+    }
+
     fn solved(self) -> Solved {
         let found = self.end.or(self.out_of_memory.map(Found::GivenUp));
+        let found = found.unwrap_or(Found::GivenUp(RETIRED));
+        let is_by_bound = |&(bound, _): &(u32, Kind)| match found {
+            Found::Nothing { level, .. } => level == bound,
+            Found::Linearization(_) => false,
+            Found::GivenUp(_) => true,
+        };
+        let bound = self.bound.filter(is_by_bound);
+        let is_decided = bound.is_some() || !matches!(found, Found::GivenUp(_));
         Solved {
-            found: found.expect("the lanes run until they end or run out of memory"),
-            algorithm: self.last.name(),
+            found,
+            algorithm: bound.map_or(self.last, |(_, kind)| kind).name(),
             configurations: self.clock,
             furthest: self.furthest,
-            bound: None,
+            bound: bound.map(|(level, _)| level),
             rounds: 1,
             peak_bytes: self.peak_bytes,
+            is_longest: bound.is_none(),
+            finding: self
+                .finding
+                .filter(|found| !(is_decided && matches!(found, Finding::Suspects(_)))),
         }
     }
 }

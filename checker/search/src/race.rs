@@ -14,6 +14,7 @@ use super::domain::{self, furthest_level};
 use super::problem::Problem;
 use super::search::{Found, Search, Taken};
 use crate::budget::{Account, Exhausted, Meter};
+use crate::independence::Finding;
 use crate::machine::Machine;
 
 /// The choice of algorithm. It affects time and memory, not the verdict.
@@ -22,7 +23,7 @@ pub enum Algorithm {
     /// A polynomial algorithm if one applies, otherwise [`Algorithm::General`].
     #[default]
     Auto,
-    /// All four searches, interleaved.
+    /// All searches, interleaved.
     General,
     /// The depth-first search alone.
     DepthFirst,
@@ -32,6 +33,10 @@ pub enum Algorithm {
     BestFirst,
     /// The plain algorithm of Wing, Gong and Lowe alone.
     Plain,
+    /// The guided search alone. It refutes only if values are declared independent.
+    Guided,
+    /// The merged sweep alone. It only refutes.
+    Sweep,
 }
 
 /// Limits on one run of a search.
@@ -92,6 +97,9 @@ pub struct Solved {
     /// Number of refinement rounds.
     pub rounds: usize,
     pub peak_bytes: usize,
+    /// Whether the order of [`Found::Nothing`] is known to be a longest one.
+    pub is_longest: bool,
+    pub finding: Option<Finding>,
 }
 
 trait Runner {
@@ -283,6 +291,8 @@ pub(crate) fn run(race: Race<'_>, bound: Option<u32>, limit: Turn<'_>) -> Solved
                     bound,
                     rounds: 1,
                     peak_bytes,
+                    is_longest: true,
+                    finding: None,
                 };
             }
         }

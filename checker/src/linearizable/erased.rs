@@ -8,9 +8,9 @@ use std::hash::BuildHasher;
 
 use hashbrown::HashTable;
 use labrys_history::{Operation, Value};
-use labrys_search::Influence;
 use labrys_search::budget::{Exhausted, Pace};
 pub(crate) use labrys_search::{Call, State};
+use labrys_search::{Independence, Influence, Mention};
 use rustc_hash::FxBuildHasher;
 
 use super::polynomial::RoleInterval;
@@ -28,6 +28,9 @@ pub(crate) trait AnyModel: Send + Sync {
     fn partition(&self, operation: &Operation) -> Option<Value>;
     fn class(&self) -> Option<Class>;
     fn is_finite(&self) -> bool;
+    fn is_fragile(&self) -> bool;
+    fn independence(&self) -> Independence;
+    fn report_false_independence(&self, reason: &str);
     fn init(&self) -> State;
     fn initial_value(&self, key: &Value) -> &Value;
     fn heap_bytes(&self, state: &State) -> usize;
@@ -55,6 +58,18 @@ impl<M: Model> AnyModel for M {
 
     fn is_finite(&self) -> bool {
         Model::is_finite(self)
+    }
+
+    fn independence(&self) -> Independence {
+        Model::independence(self)
+    }
+
+    fn is_fragile(&self) -> bool {
+        Model::is_fragile(self)
+    }
+
+    fn report_false_independence(&self, reason: &str) {
+        Model::report_false_independence(self, reason);
     }
 
     fn init(&self) -> State {
@@ -93,6 +108,11 @@ pub(crate) trait AnyCalls: Sync {
     fn role(&self, call: u32) -> Option<Role<'_>>;
     fn accesses(&self, call: u32) -> Vec<Access<'_>>;
     fn step(&self, state: &State, call: u32) -> Option<State>;
+    fn speculate(
+        &self,
+        steps: &mut dyn Iterator<Item = (&State, Call)>,
+    ) -> Option<Vec<Option<State>>>;
+    fn mentions(&self, call: u32) -> Vec<Mention>;
     fn revealed(&self, state: &State, call: u32) -> Option<State>;
     /// Applies the calls in `order` to the initial state, without relying on hints such as
     /// `is_pure`.
@@ -149,6 +169,19 @@ impl<M: Model> AnyCalls for Typed<'_, M> {
         // A pure call leaves the state unchanged, so share `state`. That saves an allocation, and
         // later comparisons only need to compare pointers.
         Some(if self.model.is_pure(call) { state.clone() } else { State::new(next) })
+    }
+
+    fn speculate(
+        &self,
+        steps: &mut dyn Iterator<Item = (&State, Call)>,
+    ) -> Option<Vec<Option<State>>> {
+        let mut steps = steps.map(|(state, call)| (state.typed(), self.call(call.0)));
+        let answers = self.model.speculate(&mut steps)?;
+        Some(answers.into_iter().map(|next| next.map(State::new)).collect())
+    }
+
+    fn mentions(&self, call: u32) -> Vec<Mention> {
+        self.model.mentions(self.call(call))
     }
 
     fn revealed(&self, state: &State, call: u32) -> Option<State> {
@@ -259,7 +292,7 @@ impl<'m> Operations<'m> {
 #[derive(Clone, Copy)]
 pub(crate) struct Erased<'m> {
     model: &'m dyn AnyModel,
-    calls: &'m dyn AnyCalls,
+    pub(super) calls: &'m dyn AnyCalls,
 }
 
 impl Model for Erased<'_> {
@@ -281,6 +314,25 @@ impl Model for Erased<'_> {
 
     fn step(&self, state: &State, call: &Call) -> Option<State> {
         self.calls.step(state, call.0)
+    }
+
+    fn speculate(
+        &self,
+        steps: &mut dyn Iterator<Item = (&State, &Call)>,
+    ) -> Option<Vec<Option<State>>> {
+        self.calls.speculate(&mut steps.map(|(state, &call)| (state, call)))
+    }
+
+    fn is_fragile(&self) -> bool {
+        self.model.is_fragile()
+    }
+
+    fn mentions(&self, call: &Call) -> Vec<Mention> {
+        self.calls.mentions(call.0)
+    }
+
+    fn independence(&self) -> Independence {
+        self.model.independence()
     }
 
     fn refusal(&self, state: &State, call: &Call) -> String {

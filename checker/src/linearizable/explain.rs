@@ -349,10 +349,14 @@ impl Explainer<'_> {
         let Explained { steps, omitted, state, anomaly, candidates, own, states } = explained?;
         (evidence.longest_linearization, evidence.omitted_steps) = (steps, omitted);
         (evidence.state, evidence.candidates) = (state, candidates);
-        let surviving =
+        // If an exact search of a black box did not decide, it would not get through this either.
+        let surviving = if order.is_longest || self.model.class().is_some() {
             guarded(ExplanationPart::SurvivingConfigurations, &mut evidence.cut_short, || {
                 surviving::surviving(self, &order.positions, own.clone(), states)
-            });
+            })
+        } else {
+            None
+        };
         evidence.surviving = surviving
             .unwrap_or_else(|| Surviving { configurations: vec![own], ..Surviving::default() });
         anomaly

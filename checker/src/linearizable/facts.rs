@@ -5,7 +5,7 @@ use labrys_search::budget::{Exhausted, Meter};
 use labrys_search::compiled::CallId;
 use labrys_search::domain::{Domain, REFUSED, furthest_level_in};
 use labrys_search::problem::Problem;
-use labrys_search::{Call, Influence, State};
+use labrys_search::{Call, Independence, Influence, Mention, State};
 use rustc_hash::FxHashMap;
 
 use super::erased::Erased;
@@ -22,6 +22,25 @@ impl labrys_search::Machine for Erased<'_> {
 
     fn step(&self, state: &State, call: &Call) -> Option<State> {
         Model::step(self, state, call)
+    }
+
+    fn speculate(
+        &self,
+        steps: &mut dyn Iterator<Item = (&State, Call)>,
+    ) -> Option<Vec<Option<State>>> {
+        self.calls.speculate(steps)
+    }
+
+    fn is_fragile(&self) -> bool {
+        Model::is_fragile(self)
+    }
+
+    fn mentions(&self, call: &Call) -> Vec<Mention> {
+        Model::mentions(self, call)
+    }
+
+    fn independence(&self) -> Independence {
+        Model::independence(self)
     }
 
     fn heap_bytes(&self, state: &State) -> usize {

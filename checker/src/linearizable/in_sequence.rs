@@ -10,7 +10,7 @@ pub(super) use labrys_search::order::{Link, Touching, is_kept, linked};
 
 use super::erased::{Erased, State};
 use crate::types::access::Access;
-use crate::types::model::{Meaning, Model, ModelError};
+use crate::types::model::{Meaning, Mention, Model, ModelError};
 
 /// A model that also enforces program order.
 pub(super) struct InSequence<'m>(pub Erased<'m>);
@@ -36,6 +36,26 @@ impl Model for InSequence<'_> {
     fn step(&self, (state, done): &Self::State, link: &Link) -> Option<Self::State> {
         let done = link.step(done)?;
         Some((self.0.step(state, &link.call)?, done))
+    }
+
+    fn speculate(
+        &self,
+        steps: &mut dyn Iterator<Item = (&Self::State, &Link)>,
+    ) -> Option<Vec<Option<Self::State>>> {
+        let mut lists = Vec::new();
+        let answers = self.0.speculate(&mut steps.map(|((state, done), link)| {
+            lists.push(link.step(done));
+            (state, &link.call)
+        }))?;
+        Some(answers.into_iter().zip(lists).map(|(next, done)| next.zip(done)).collect())
+    }
+
+    fn is_fragile(&self) -> bool {
+        self.0.is_fragile()
+    }
+
+    fn mentions(&self, link: &Link) -> Vec<Mention> {
+        self.0.mentions(&link.call)
     }
 
     fn refusal(&self, (state, done): &Self::State, link: &Link) -> String {

@@ -100,6 +100,11 @@ impl<'p> Prefix<'p> {
 
     /// Returns a counterexample, or the reason why there is none.
     pub fn minimal(&self) -> Result<Minimal, String> {
+        // A model without a class has a witness only from a few values, and that is reduced.
+        if let (Some(witness), None) = (self.witness, self.model.class()) {
+            let positions = witness.positions.clone();
+            return Ok(Minimal { start: None, positions, is_minimal: false });
+        }
         // The removal of an element that was never inserted is a violation by itself, but that does
         // not show what the container held.
         let is_container = matches!(

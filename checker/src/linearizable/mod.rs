@@ -42,7 +42,7 @@ use labrys_history::{History, Operation, Value};
 use labrys_search::budget::{Exhausted, Meter};
 use labrys_search::problem::Problem;
 use labrys_search::search::Found;
-use labrys_search::solve;
+use labrys_search::{Finding, solve};
 
 pub use crate::types::checker::Algorithm;
 pub use crate::types::interval::{Completed, Interval, interval_of};
@@ -57,13 +57,15 @@ use crate::types::model::{Model, ModelError};
 use crate::types::verdict::{
     CheckVerdict, CutShort, ExplanationPart, NonLinearizable, Validity, statistics,
 };
-use impasse::{Impasse, Order, with_allowance};
+use impasse::{Impasse, Order, Witness, with_allowance};
 pub(crate) use labrys_search::Turn;
 pub(crate) use parts::combine;
 use polynomial::Checked;
 
 /// Default algorithm name in verdicts.
 const ALGORITHM: &str = "wgl";
+/// How a user declares that values are independent.
+const DECLARATION: &str = "`independent_values = True` (in Go: `IndependentValues: true`)";
 /// Maximum number of steps of a search that only locates a violation.
 const LOCATING_STEPS: u64 = 1 << 20;
 
@@ -234,12 +236,31 @@ fn search(
         ("ordered", solved.furthest.into()),
         ("peak-bytes", solved.peak_bytes.into()),
     ]);
+    let (witness, suspects) = match solved.finding {
+        Some(Finding::Proof(positions)) => {
+            (Some(Witness { positions, claim: None }), String::new())
+        }
+        Some(Finding::Suspects(positions)) => {
+            let suspects = Finding::suspicion(&listed(operations, &positions), DECLARATION);
+            (None, format!(". {suspects}"))
+        }
+        Some(Finding::Breach(positions)) => {
+            let reason = Finding::breach(&listed(operations, &positions));
+            operations.model.report_false_independence(&reason);
+            let outcome = Outcome::Unknown(reason);
+            return Ok(AlgorithmResult { outcome, algorithm: solved.algorithm, statistics });
+        }
+        None => (None, String::new()),
+    };
     let outcome = match solved.found {
         Found::Linearization(path) => Outcome::Linearizable(problem.order(&path)),
         Found::Nothing { level, longest } => Outcome::NonLinearizable(Impasse {
             blocked: problem.completes_at(level),
-            order: Some(Order { positions: problem.order(&longest), is_longest: true }),
-            witness: None,
+            order: Some(Order {
+                positions: problem.order(&longest),
+                is_longest: solved.is_longest,
+            }),
+            witness,
             cut_short: Vec::new(),
         }),
         Found::GivenUp(exhausted)
@@ -254,14 +275,14 @@ fn search(
             Outcome::NonLinearizable(Impasse {
                 blocked,
                 order: None,
-                witness: None,
+                witness,
                 cut_short: cut_short.into(),
             })
         }
         Found::GivenUp(Exhausted::Steps) => Outcome::TurnIsOver,
         Found::GivenUp(exhausted) => Outcome::Unknown(format!(
             "{exhausted} after linearizing {} of {} completed operations; up to {} were \
-             concurrent and {} crashed",
+             concurrent and {} crashed{suspects}",
             solved.furthest,
             problem.completes.len(),
             problem.slots,
@@ -269,6 +290,15 @@ fn search(
         )),
     };
     Ok(AlgorithmResult { outcome, algorithm: solved.algorithm, statistics })
+}
+
+/// Describes the operations at `positions`.
+fn listed(operations: &Operations<'_>, positions: &[u32]) -> Vec<String> {
+    let describe = |&position: &u32| {
+        let name = operations.intervals[position as usize].operation;
+        format!("#{name} ({})", operations.calls.describe(position))
+    };
+    positions.iter().map(describe).collect()
 }
 
 /// Returns the evidence for an impasse of the partition with `key`.

@@ -30,9 +30,10 @@
 
 use std::fmt;
 use std::hash::Hash;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use labrys_history::{Operation, Value};
-pub use labrys_search::Influence;
+pub use labrys_search::{Independence, Influence, Mention};
 use thiserror::Error;
 
 use crate::types::access::Access;
@@ -104,6 +105,36 @@ pub trait Model: Send + Sync {
 
     /// Returns the state after `call`, or `None` if the call is illegal in `state`.
     fn step(&self, state: &Self::State, call: &Self::Call) -> Option<Self::State>;
+
+    /// Answers the first of `steps` as [`Model::step`] does, and as many more as is efficient. No
+    /// real order may reach their states, so the model may fail: then this returns `None`.
+    fn speculate(
+        &self,
+        steps: &mut dyn Iterator<Item = (&Self::State, &Self::Call)>,
+    ) -> Option<Vec<Option<Self::State>>> {
+        let (state, call) = steps.next()?;
+        catch_unwind(AssertUnwindSafe(|| vec![self.step(state, call)])).ok()
+    }
+
+    /// Returns whether a failure in [`Model::speculate`] would put an end to the model. No search
+    /// then speculates.
+    fn is_fragile(&self) -> bool {
+        false
+    }
+
+    /// Returns the parts of the arguments and the result of `call`, which guide the search.
+    fn mentions(&self, call: &Self::Call) -> Vec<Mention> {
+        Mention::all_in(call)
+    }
+
+    /// Returns whether a legal sequence stays legal without all calls that mention some values.
+    fn independence(&self) -> Independence {
+        Independence::Inapplicable
+    }
+
+    /// Is told that the history contradicts [`Independence::Declared`], and how. The verdict is then
+    /// unknown.
+    fn report_false_independence(&self, _reason: &str) {}
 
     /// Returns `state` with what the legal `call` reveals about its unknown parts, such as a
     /// version, but without the call's effect. `None` means that it reveals nothing.

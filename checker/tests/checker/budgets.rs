@@ -18,8 +18,8 @@ use labrys_synthetic::histories;
 use crate::support::watched::{ModelCall, Watched};
 use crate::support::{Call, Op, history_of, mini, proofs};
 
-/// Returns a hard history: many concurrent compare-and-sets on repeated values, and a concurrent
-/// read of an unwritten value.
+/// Returns a hard history: many concurrent compare-and-sets on repeated values, and meanwhile three
+/// separate reads of a value that is written only twice.
 fn hard() -> History {
     let writes = (0..130).map(|n| Op {
         key: 0,
@@ -33,8 +33,16 @@ fn hard() -> History {
         invoked: 0,
         completed: Some(1_001),
     });
-    let never = Op { key: 0, call: Call::Read(-1), invoked: 0, completed: Some(2_000) };
-    history_of(&writes.chain(cas).chain([never]).collect::<Vec<_>>()).0
+    let twice =
+        (0..2).map(|_| Op { key: 0, call: Call::Write(-1), invoked: 0, completed: Some(999) });
+    let read = |(n, value): (u64, _)| Op {
+        key: 0,
+        call: Call::Read(value),
+        invoked: 2 * n,
+        completed: Some(2 * n + 1),
+    };
+    let reads = (1..).zip([-1, 1, -1, 2, -1]).map(read);
+    history_of(&writes.chain(cas).chain(twice).chain(reads).collect::<Vec<_>>()).0
 }
 
 fn linearizable_within(budget: Budget<'_>) -> CheckVerdict {
@@ -53,7 +61,7 @@ fn the_time_limit_is_measured_by_the_injected_clock() {
         linearizable_within(Budget::unlimited().with_time_limit(&clock, Duration::from_millis(50)));
     assert_eq!(verdict.validity, Validity::Unknown(UnknownKind::Limit));
     let begin = "Key 0: the time limit of 50ms ran out after linearizing ";
-    let end = " of 261 completed operations; up to 261 were concurrent and 0 crashed";
+    let end = " of 267 completed operations; up to 263 were concurrent and 0 crashed";
     assert!(
         verdict.reason.starts_with(begin) && verdict.reason.ends_with(end),
         "{}",

@@ -207,7 +207,7 @@ def _definitions(model: Any) -> dict[str, Any]:
     """Returns the parts of a model by name. A class whose functions take `self`, under any name, is instantiated."""
     import inspect
 
-    names = "initial step partition read_only describe describe_state include check".split()
+    names = "initial step partition read_only independent_values describe describe_state include check".split()
     if isinstance(model, type):
         codes = {name: function.__code__ for name in names if inspect.isfunction(function := inspect.getattr_static(model, name, None))}
         takes_self = any(code.co_varnames[:1] == ("self",) for code in codes.values())

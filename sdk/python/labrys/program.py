@@ -407,7 +407,7 @@ class Host:
             initial = self.file["initial"]
             self._handle(initial() if isinstance(initial, (FunctionType, MethodType)) else initial)
         answer: dict[str, Any] = {"provides": [name for name in ("step", "check", "generate") if name in self.file]}
-        answer.update((name, self.file[name]) for name in ("include", "model", "other_keys") if name in self.file)
+        answer.update((name, self.file[name]) for name in ("include", "independent_values", "model", "other_keys") if name in self.file)
         if "ready" in self.file:
             answer["ready"] = _operation(self.file["ready"])
         return answer

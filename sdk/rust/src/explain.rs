@@ -1,19 +1,19 @@
 //! Describes a violation as text.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use labrys_search::budget::Meter;
-use labrys_search::counterexample::{self, Violation};
+use labrys_search::counterexample::{self, Counterexample, Violation};
 use labrys_search::{Machine, State, differing};
 
-use crate::partition::{Partition, Typed};
+use crate::partition::{Impasse, Partition, Typed};
 use crate::{Model, Operation, Validity, Verdict};
 
-/// Returns the verdict for a partition in which the operation at position `blocked` has no place.
-/// See [`crate::partition::Answer::NonLinearizable`].
+/// Returns the verdict for a partition that is not linearizable.
 pub(crate) fn invalid<M: Model>(
     machine: &Typed<'_, M>,
     partition: &Partition,
-    blocked: u32,
-    order: Option<&[u32]>,
+    Impasse { blocked, order, proof }: Impasse,
     meter: &Meter<'_>,
 ) -> Verdict {
     let model = machine.checker.model;
@@ -28,8 +28,13 @@ pub(crate) fn invalid<M: Model>(
         model.describe_op(&machine.history[position].op)
     );
     let mut positions = vec![position];
-    let found = order
-        .map(|order| counterexample::find(Violation { machine, intervals, order, blocked }, meter));
+    let find = |order: Vec<u32>| {
+        // It runs the model in states that no real order reaches, where that may panic.
+        let violation = Violation { machine, intervals, order: &order, blocked };
+        catch_unwind(AssertUnwindSafe(|| counterexample::find(violation, meter))).ok()
+    };
+    let proof = proof.map(|positions| Ok(Some(Counterexample { start: None, positions })));
+    let found = proof.or_else(|| order.and_then(find));
     match found {
         Some(Ok(Some(found))) => {
             positions = found.positions.into_iter().map(position_of).collect();

@@ -92,6 +92,14 @@ pub trait Hints: Model {
         None
     }
 
+    /// Returns whether a legal sequence stays legal without all operations that mention some values.
+    /// The values of an operation are the integers and strings that its `Hash` visits. This is true of
+    /// a queue, a stack or a register, but not of a counter or of a queue with `size`. A few
+    /// operations can then prove a violation. If the history contradicts it, the verdict is unknown.
+    fn has_independent_values(&self) -> bool {
+        false
+    }
+
     /// Returns the approximate heap memory that `state` owns, for [`Checker::memory_limit`].
     fn heap_bytes(&self, state: &Self::State) -> usize {
         let _ = state;
@@ -223,15 +231,15 @@ impl<'m, M: Model> Checker<'m, M> {
         }
         .run(
             |position, turn| partitions[position].check(&machine, meter, turn),
-            |answer| matches!(answer, Answer::NonLinearizable { .. }),
+            |answer| matches!(answer, Answer::NonLinearizable(_)),
         );
         let mut unknown = None;
         for (position, answer) in answers {
             match answer {
                 Answer::Linearizable(_) => {}
-                Answer::NonLinearizable { blocked, order } => {
+                Answer::NonLinearizable(impasse) => {
                     let partition = &partitions[position];
-                    return explain::invalid(&machine, partition, blocked, order.as_deref(), meter);
+                    return explain::invalid(&machine, partition, impasse, meter);
                 }
                 Answer::Unknown(reason) => unknown = unknown.or(Some(reason)),
             }

@@ -6,7 +6,10 @@ use labrys_search::budget::{Exhausted, Meter, Pace};
 use labrys_search::order::{self, Link, Touching};
 use labrys_search::problem::Problem;
 use labrys_search::search::Found;
-use labrys_search::{Algorithm, Call, Completed, Influence, Interval, Machine, State, Turn, solve};
+use labrys_search::{
+    Algorithm, Call, Completed, Finding, Independence, Influence, Interval, Machine, Mention,
+    State, Turn, solve,
+};
 use rustc_hash::FxHashMap;
 
 use crate::{Checker, Model, Operation};
@@ -24,15 +27,19 @@ pub(crate) struct Partition {
 pub(crate) enum Answer {
     /// A linearization, as positions in the partition.
     Linearizable(Vec<u32>),
-    /// The operation at position `blocked` of the partition has no place in any order.
-    NonLinearizable {
-        blocked: u32,
-        /// A legal order of all operations that ended before it. `None` if the search found none
-        /// within its limits, or if the violation depends on the order of a client's operations
-        /// whose times are equal.
-        order: Option<Vec<u32>>,
-    },
+    NonLinearizable(Impasse),
     Unknown(String),
+}
+
+/// The operation at position `blocked` of the partition has no place in any order.
+pub(crate) struct Impasse {
+    pub blocked: u32,
+    /// A legal order of all operations that ended before it. `None` if the search found none within
+    /// its limits, or if the violation depends on the order of a client's operations whose times are
+    /// equal.
+    pub order: Option<Vec<u32>>,
+    /// The operations that prove it, if the search knows them.
+    pub proof: Option<Vec<u32>>,
 }
 
 /// Returns the partitions, sorted by name. Fails with the reason if the history cannot be checked.
@@ -100,13 +107,17 @@ impl Partition {
         meter: &Meter<'_>,
         turn: Turn<'_>,
     ) -> Option<Answer> {
-        let mut answer = search(machine, &self.intervals, meter, turn)?;
+        let describe = |position: usize| {
+            let op = &machine.history[position].op;
+            format!("#{position} ({})", machine.checker.model.describe_op(op))
+        };
+        let mut answer = search(machine, &self.intervals, &describe, meter, turn)?;
         if let Answer::Linearizable(order) = &answer
             && !order::is_kept(&self.touching, order)
         {
-            answer = self.search_in_sequence(machine, meter, turn)?;
-            if let Answer::NonLinearizable { order, .. } = &mut answer {
-                *order = None;
+            answer = self.search_in_sequence(machine, &describe, meter, turn)?;
+            if let Answer::NonLinearizable(impasse) = &mut answer {
+                impasse.order = None;
             }
         }
         if let Answer::Linearizable(order) = &answer
@@ -120,6 +131,7 @@ impl Partition {
     fn search_in_sequence(
         &self,
         machine: &dyn Machine,
+        describe: &dyn Fn(usize) -> String,
         meter: &Meter<'_>,
         turn: Turn<'_>,
     ) -> Option<Answer> {
@@ -130,7 +142,7 @@ impl Partition {
             interval.with(*calls.entry(interval.call).or_insert(Call(number)))
         };
         let intervals: Vec<Interval<Call>> = (0..).zip(&linked).map(intern).collect();
-        search(&InSequence { inner: machine, links: &links }, &intervals, meter, turn)
+        search(&InSequence { inner: machine, links: &links }, &intervals, describe, meter, turn)
     }
 
     /// Checks a linearization against the definition, with the model's `step` alone. So no hint and
@@ -161,10 +173,12 @@ impl Partition {
     }
 }
 
-/// Returns the answer, which is not yet verified, or `None` if the turn ends first.
+/// Returns the answer, which is not yet verified, or `None` if the turn ends first. `describe`
+/// takes a position in the history.
 fn search(
     machine: &dyn Machine,
     intervals: &[Interval<Call>],
+    describe: &dyn Fn(usize) -> String,
     meter: &Meter<'_>,
     turn: Turn<'_>,
 ) -> Option<Answer> {
@@ -173,18 +187,30 @@ fn search(
         Err(exhausted) => return Some(Answer::Unknown(exhausted.to_string())),
     };
     let solved = solve(machine, &problem, Algorithm::General, meter, turn);
+    let listed = |positions: &[u32]| -> Vec<String> {
+        positions.iter().map(|&at| describe(intervals[at as usize].operation as usize)).collect()
+    };
+    let (proof, suspects) = match solved.finding {
+        Some(Finding::Proof(positions)) => (Some(positions), String::new()),
+        Some(Finding::Suspects(positions)) => {
+            let declaration = "`Hints::has_independent_values`";
+            (None, format!(". {}", Finding::suspicion(&listed(&positions), declaration)))
+        }
+        Some(Finding::Breach(positions)) => {
+            return Some(Answer::Unknown(Finding::breach(&listed(&positions))));
+        }
+        None => (None, String::new()),
+    };
+    let impasse = |level, order| {
+        Answer::NonLinearizable(Impasse { blocked: problem.completes_at(level), order, proof })
+    };
     Some(match (solved.found, solved.bound) {
         (Found::Linearization(path), _) => Answer::Linearizable(problem.order(&path)),
-        (Found::Nothing { level, longest }, _) => Answer::NonLinearizable {
-            blocked: problem.completes_at(level),
-            order: Some(problem.order(&longest)),
-        },
-        (Found::GivenUp(_), Some(level)) => {
-            Answer::NonLinearizable { blocked: problem.completes_at(level), order: None }
-        }
+        (Found::Nothing { level, longest }, _) => impasse(level, Some(problem.order(&longest))),
+        (Found::GivenUp(_), Some(level)) => impasse(level, None),
         (Found::GivenUp(Exhausted::Steps), None) => return None,
         (Found::GivenUp(exhausted), None) => Answer::Unknown(format!(
-            "{exhausted} after linearizing {} of {} completed operations",
+            "{exhausted} after linearizing {} of {} completed operations{suspects}",
             solved.furthest,
             problem.completes.len()
         )),
@@ -218,6 +244,17 @@ impl<M: Model> Machine for Typed<'_, M> {
         // 16 bytes for the reference counts.
         16 + size_of::<M::State>()
             + self.checker.hints.map_or(0, |hints| hints.heap_bytes(state.typed()))
+    }
+
+    fn mentions(&self, call: &Call) -> Vec<Mention> {
+        Mention::all_in(self.op(call))
+    }
+
+    fn independence(&self) -> Independence {
+        match self.checker.hints.is_some_and(|hints| hints.has_independent_values()) {
+            true => Independence::Declared,
+            false => Independence::Undeclared,
+        }
     }
 
     fn is_pure(&self, call: &Call) -> bool {
@@ -257,6 +294,10 @@ impl Machine for InSequence<'_> {
         let link = &self.links[call.0 as usize];
         let done = link.step(done)?;
         Some(State::new((self.inner.step(state, &link.call)?, done)))
+    }
+
+    fn mentions(&self, call: &Call) -> Vec<Mention> {
+        self.inner.mentions(&self.links[call.0 as usize].call)
     }
 
     fn heap_bytes(&self, state: &State) -> usize {

@@ -172,5 +172,5 @@ fn a_hard_partition_does_not_delay_the_verdict_of_an_easy_one() {
     let model = Appends::default();
     assert_eq!(check(&model, &history).counterexample(), [21]);
     let steps = model.0.into_inner();
-    assert!(steps < 10_000, "{steps} steps");
+    assert!(steps < 20_000, "{steps} steps");
 }

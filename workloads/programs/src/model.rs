@@ -8,6 +8,9 @@
 //! - **Each search thread runs its own process of the program**, up to `MAX_PROCESSES`, beyond
 //!   which threads share them. Handles are valid only within one process, so each partition of the
 //!   history (usually a key) stays with the process of the thread that first searched it.
+//! - **Some steps are speculative**: no real order may reach their state. An error in one is not the
+//!   user's, and ends only the search that asked. If the program dies or hangs there, the check
+//!   begins again with fewer such steps.
 //! - **Failures are deferred.** [`Model::step`] cannot fail, so the first failure is stored and all
 //!   uncached steps are then refused, which ends the search. The verdict of that search is
 //!   discarded, and the failure is returned instead. The same happens if an answer is still missing
@@ -18,6 +21,7 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use labrys_checker::linearizable::{self, check_with};
+use labrys_checker::model::{Independence, Mention};
 use labrys_checker::verdict::CheckVerdict;
 use labrys_checker::{Budget, Context, Linearizable, Meaning, Model, ModelError};
 use labrys_history::{EventKind, Operation, Value};
@@ -88,6 +92,11 @@ fn check_until_stopped(
         check_with(model, operations, context).map_err(|error| Failure::from(error.to_string()))
     };
     let mut verdict = run(&model)?;
+    while model.has_died_speculating.load(Ordering::Relaxed) {
+        let deaths = model.deaths + 1;
+        model = ProgramModel { deaths, ..ProgramModel::new(program, operations, context.budget)? };
+        verdict = run(&model)?;
+    }
     if model.has_branched.load(Ordering::Relaxed)
         && model.calls.iter().any(|call| call.is_read_only)
     {
@@ -119,6 +128,8 @@ struct Call<'h> {
     operation: Operation<'h>,
     members: String,
     is_read_only: bool,
+    /// Its values, if the program names them.
+    values: Option<Value>,
     partition: usize,
     /// Whether the search has taken this call in some state.
     was_accepted: AtomicBool,
@@ -164,6 +175,10 @@ struct ProgramModel<'p, 'h> {
     servers: Vec<Mutex<Option<Server<'p>>>>,
     /// Whether some step led to several states.
     has_branched: AtomicBool,
+    /// How often the program has died in a speculative step, in earlier attempts at this check. After
+    /// once, only explanations speculate; after twice, nothing does.
+    deaths: usize,
+    has_died_speculating: AtomicBool,
     stop: OnceLock<Stop>,
 }
 
@@ -188,6 +203,7 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
                         operation,
                         members: members.clone(),
                         is_read_only: false,
+                        values: None,
                         partition: 0,
                         was_accepted: AtomicBool::new(false),
                     });
@@ -216,6 +232,8 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
             partitions,
             servers,
             has_branched: AtomicBool::new(false),
+            deaths: 0,
+            has_died_speculating: AtomicBool::new(false),
             stop: OnceLock::new(),
         })
     }
@@ -271,7 +289,6 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
             .transitions
             .entry(partition)
             .or_insert_with(|| Transitions::new(&self.partitions[partition].spans));
-        let mut after = Handles::new();
         for &handle in handles {
             let next = loop {
                 if let Some(next) = transitions.take(handle, call) {
@@ -285,9 +302,71 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
                     "it calls the operation read-only, but `step` changed the state".to_owned();
                 return Err(Failure { problem, operation: Some(self.id(call)) }.into());
             }
-            after.extend_from_slice(next);
         }
-        Ok(sorted(after))
+        Ok(self.known_successors(transitions, handles, call))
+    }
+
+    /// Returns the states that `call` is known to lead to from `handles`.
+    fn known_successors(&self, transitions: &Transitions, handles: &[u32], call: u32) -> Handles {
+        let steps = || {
+            let next = |&from: &u32| {
+                transitions.get(from, call).into_iter().flatten().map(move |&to| (from, to))
+            };
+            handles.iter().flat_map(next)
+        };
+        // The search itself tries leaving out an operation of unknown outcome. If the set had that
+        // possibility too, each such operation would double it.
+        let is_optional =
+            self.calls[call as usize].operation.completion().kind() == EventKind::Info;
+        let drops_unchanged = is_optional && steps().any(|(from, to)| from != to);
+        let kept = steps().filter(|(from, to)| !drops_unchanged || from != to);
+        sorted(kept.map(|(_, to)| to).collect())
+    }
+
+    /// Returns the state with these `handles`, which `call` has led to, unless there are none.
+    fn reached(&self, server: usize, handles: Handles, call: u32) -> Option<State> {
+        if handles.is_empty() {
+            return None;
+        }
+        self.calls[call as usize].was_accepted.store(true, Ordering::Relaxed);
+        if handles.len() > 1 {
+            self.has_branched.store(true, Ordering::Relaxed);
+        }
+        Some(if *handles == [0] { self.init() } else { State { server, handles } })
+    }
+
+    /// Answers those of `steps` that fit into one request, or returns `None` if the program responds
+    /// with an error. All steps belong to `partition`.
+    fn speculative_successors<'s>(
+        &self,
+        Server { worker, transitions }: &mut Server,
+        partition: usize,
+        steps: impl Iterator<Item = (&'s State, u32)>,
+    ) -> Result<Option<Vec<(Handles, u32)>>, Stop> {
+        let spans = &self.partitions[partition].spans;
+        let transitions = transitions.entry(partition).or_insert_with(|| Transitions::new(spans));
+        let steps: Vec<_> = steps.take(worker.max_steps()).collect();
+        let members = |&(state, call): &(&'s State, u32)| {
+            state.handles.iter().map(move |&handle| (handle, call))
+        };
+        let mut missing: Vec<(u32, u32)> = steps.iter().flat_map(members).collect();
+        missing.retain(|&(handle, call)| transitions.get(handle, call).is_none());
+        for batch in missing.chunks(worker.max_steps()) {
+            self.expect_running()?;
+            let asked = batch.iter().map(|&(handle, call)| (Source::State(handle), self.id(call)));
+            let answers = worker.try_steps(asked).inspect_err(|stop| {
+                self.has_died_speculating
+                    .fetch_or(matches!(stop, Stop::Failed(_)), Ordering::Relaxed);
+            });
+            let Ok(answers) = answers? else { return Ok(None) };
+            for (&(handle, call), answer) in batch.iter().zip(answers) {
+                transitions.insert(handle, call, answer);
+            }
+        }
+        let after = |&(state, call): &(&State, u32)| {
+            (self.known_successors(transitions, &state.handles, call), call)
+        };
+        Ok(Some(steps.iter().map(after).collect()))
     }
 
     fn describe(&self, server: usize, subject: &str, number: u64) -> Option<String> {
@@ -379,11 +458,16 @@ fn classify(worker: &mut Worker, calls: &mut [Call]) -> Result<Vec<Partition>, S
     let mut partitions: Vec<Partition> = Vec::new();
     let mut by_key: FxHashMap<Option<Value>, usize> = FxHashMap::default();
     for (batch, first) in calls.chunks_mut(BATCH).zip((0..).step_by(BATCH)) {
-        let OperationsResponse { partitions: keys, read_only } = define(worker, batch.iter())?;
+        let OperationsResponse { partitions: keys, read_only, values } =
+            define(worker, batch.iter())?;
         let keys = keys.unwrap_or_else(|| vec![Value::Nil; batch.len()]);
         let read_only = read_only.unwrap_or_else(|| vec![false; batch.len()]);
         wire::expect_length("partitions", &keys, batch.len())?;
         wire::expect_length("read_only", &read_only, batch.len())?;
+        if let Some(values) = values {
+            wire::expect_length("values", &values, batch.len())?;
+            batch.iter_mut().zip(values).for_each(|(call, values)| call.values = Some(values));
+        }
         for (position, (call, key)) in batch.iter_mut().zip(keys).enumerate() {
             call.is_read_only = read_only[position];
             call.partition =
@@ -440,18 +524,54 @@ impl Model for ProgramModel<'_, '_> {
     }
 
     fn step(&self, state: &State, &call: &u32) -> Option<State> {
-        let Call { partition, was_accepted, .. } = &self.calls[call as usize];
-        let server = self.server_of(*partition);
+        let server = self.server_of(self.calls[call as usize].partition);
         let handles =
             self.with_started(server, |server| self.successors(server, &state.handles, call))?;
-        if handles.is_empty() {
-            return None;
+        self.reached(server, handles, call)
+    }
+
+    fn speculate(
+        &self,
+        steps: &mut dyn Iterator<Item = (&State, &u32)>,
+    ) -> Option<Vec<Option<State>>> {
+        let first = steps.next().filter(|_| self.deaths < 2)?;
+        let partition = self.calls[*first.1 as usize].partition;
+        let server = self.server_of(partition);
+        let steps = std::iter::once(first).chain(steps).map(|(state, &call)| (state, call));
+        let answers = self.with_started(server, |server| {
+            self.speculative_successors(server, partition, steps)
+        })??;
+        Some(
+            answers
+                .into_iter()
+                .map(|(handles, call)| self.reached(server, handles, call))
+                .collect(),
+        )
+    }
+
+    fn is_fragile(&self) -> bool {
+        self.deaths > 0
+    }
+
+    fn mentions(&self, &call: &u32) -> Vec<Mention> {
+        let Call { operation, values, .. } = &self.calls[call as usize];
+        let Some(values) = values else {
+            return wire::mentions(operation, &self.program.hello.include);
+        };
+        let mut mentions = Vec::new();
+        wire::add_mentions(&mut mentions, values);
+        mentions
+    }
+
+    fn independence(&self) -> Independence {
+        match self.program.hello.independent_values {
+            true => Independence::Declared,
+            false => Independence::Undeclared,
         }
-        was_accepted.store(true, Ordering::Relaxed);
-        if handles.len() > 1 {
-            self.has_branched.store(true, Ordering::Relaxed);
-        }
-        Some(if *handles == [0] { self.init() } else { State { server, handles } })
+    }
+
+    fn report_false_independence(&self, reason: &str) {
+        self.record::<()>(Err(Failure::from(reason.to_owned()).into()));
     }
 
     fn refusal(&self, state: &State, &call: &u32) -> String {

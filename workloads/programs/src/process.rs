@@ -109,6 +109,9 @@ pub(crate) struct Hello {
     pub relative: bool,
     /// False if steps must not be asked twice to see whether the answers agree.
     pub recheck: Option<bool>,
+    /// Whether a legal sequence stays legal without all operations that mention some values.
+    #[serde(default)]
+    pub independent_values: bool,
     /// The built-in model that checks a workload's histories.
     pub model: Option<String>,
     pub ready: Option<Generated>,

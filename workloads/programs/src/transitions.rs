@@ -296,6 +296,15 @@ impl Transitions {
         place
     }
 
+    /// Stores the answer to a step that was not planned.
+    pub fn insert(&mut self, state: u32, call: u32, answer: Vec<u32>) {
+        if !matches!(self.rows.last(), Some(None)) {
+            self.rows.push(None);
+        }
+        let row = self.rows.len() as u32 - 1;
+        self.store(&[ModelStep { source: Source::State(state), call, row }], &[answer]);
+    }
+
     /// Stores the program's answers, one for each step. A transition that is known already keeps
     /// its first answer.
     pub fn store(&mut self, steps: &[ModelStep], answers: &[Vec<u32>]) {

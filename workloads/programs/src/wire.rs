@@ -1,8 +1,11 @@
 //! Encodes operations as JSON for external models and checkers, and formats them for people.
 
 use std::fmt::Write as _;
+use std::hash::BuildHasher as _;
 
+use labrys_checker::model::Mention;
 use labrys_history::{Completion, Operation, Process, Text, Value};
+use rustc_hash::FxBuildHasher;
 use serde::Deserialize;
 
 use crate::process::{Failure, Include};
@@ -20,6 +23,7 @@ pub(crate) const ALL: &[Include] = &[Include::Failed, Include::Process, Include:
 pub(crate) struct OperationsResponse {
     pub partitions: Option<Vec<Value>>,
     pub read_only: Option<Vec<bool>>,
+    pub values: Option<Vec<Value>>,
 }
 
 /// Returns the request that defines these operations, each given by its ID and its [`members`].
@@ -80,6 +84,52 @@ pub(crate) fn members(operation: &Operation, include: &[Include]) -> String {
         times(&mut out, operation);
     }
     out
+}
+
+/// Returns the parts of what [`members`] tells a model, apart from times.
+pub(crate) fn mentions(operation: &Operation, include: &[Include]) -> Vec<Mention> {
+    let completion = operation.completion();
+    let mut out = vec![tag((operation.f(), completion.kind() as u8))];
+    let outcome = match completion {
+        Completion::Ok { value, .. } => Some(value),
+        Completion::Fail { error, .. } => error,
+        Completion::Info { .. } => None,
+    };
+    let fields = operation.fields().iter().chain(operation.result_fields());
+    let fields = fields.filter(|field| !is_routing(field)).map(|(_, value)| value);
+    for value in
+        [Some(operation.value()), outcome, operation.key()].into_iter().flatten().chain(fields)
+    {
+        add_mentions(&mut out, value);
+    }
+    if include.contains(&Include::Process) {
+        out.push(tag(operation.process()));
+    }
+    out
+}
+
+fn tag(of: impl std::hash::Hash) -> Mention {
+    Mention::Tag(FxBuildHasher.hash_one(of))
+}
+
+/// Appends the numbers and texts in `value`. Those that a model gets as equal are equal.
+pub(crate) fn add_mentions(out: &mut Vec<Mention>, value: &Value) {
+    match value {
+        Value::Nil | Value::Bool(_) => out.push(tag(value)),
+        Value::Int(number) => out.push(Mention::Number((*number).into())),
+        Value::Float(number) if number.fract() == 0.0 => out.push(Mention::Number(*number as i128)),
+        Value::String(text) | Value::Keyword(text) | Value::Symbol(text) => {
+            out.push(Mention::Text(text.as_bytes().into()))
+        }
+        Value::List(elements) | Value::Vector(elements) | Value::Set(elements) => {
+            elements.iter().for_each(|element| add_mentions(out, element))
+        }
+        Value::Map(entries) => entries.iter().for_each(|(key, value)| {
+            add_mentions(out, key);
+            add_mentions(out, value);
+        }),
+        _ => out.push(Mention::Text(value.to_string().into_bytes().into())),
+    }
 }
 
 /// Returns whether a field of a completion only says which node served the operation.

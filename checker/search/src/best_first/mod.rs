@@ -58,8 +58,8 @@ mod window;
 
 use crate::budget::{Exhausted, Meter};
 use crate::compiled::{REFUSED, StateId};
+use crate::lane::Rival;
 use crate::machine::Machine;
-use crate::portfolio::Rival;
 use crate::problem::{NONE, Problem};
 use crate::search::{Found, Taken};
 use crate::stepper::Stepper;

@@ -1,4 +1,5 @@
 //! The integration tests of the search, in one binary.
 
+mod alone;
 mod counterexamples;
 mod guarantee;

@@ -2,4 +2,5 @@
 
 mod agreement;
 mod behaviour;
+mod speculation;
 mod support;
