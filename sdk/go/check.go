@@ -105,6 +105,8 @@ func verbose[T Operation | Event](model Model, history []T, timeout time.Duratio
 	}
 	if found.result == Illegal {
 		fmt.Fprintln(os.Stderr, found.violation())
+	} else if found.result == Unknown {
+		fmt.Fprintln(os.Stderr, "labrys: no verdict\n"+found.text)
 	}
 	return found.result, LinearizationInfo{parts: task.parts, orders: found.orders, timeout: timeout}
 }
@@ -117,7 +119,8 @@ func CheckOperations(model Model, history []Operation) bool {
 	return CheckOperationsTimeout(model, history, 0) == Ok
 }
 
-// CheckOperationsTimeout is like [CheckOperations], but returns [Unknown] after timeout. A timeout of 0 means none.
+// CheckOperationsTimeout is like [CheckOperations], but returns [Unknown] after timeout, and prints what might help. A timeout of 0
+// means none.
 func CheckOperationsTimeout(model Model, history []Operation, timeout time.Duration) CheckResult {
 	result, _ := verbose(model, history, timeout, false)
 	return result

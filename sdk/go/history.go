@@ -15,7 +15,7 @@ type entry struct {
 	key int
 	// Operations of one partition have the same class only if their inputs and their outputs are equal; see classified.
 	class int
-	// Whether the search may leave the operation out; see markTimeouts.
+	// Whether the search may leave the operation out; see timeouts.
 	isOptional bool
 }
 
@@ -124,18 +124,20 @@ func classified(parts [][]*entry) [][]*entry {
 			}
 			copies[key] = append(copies[key], &block[position])
 		}
-		markTimeouts(copies[key])
+		for position, isTimeout := range timeouts(part) {
+			block[position].isOptional = isTimeout
+		}
 	}
 	return copies
 }
 
-// markTimeouts makes the operations optional that seem to have got no answer, because the search is much faster if it knows them.
+// timeouts returns for each operation whether it seems to have got no answer. The searches are much faster if those are optional.
 //
 // A wrong guess costs only time. A violation among fewer obligations is still one, and if the search leaves an operation out, the
 // operation is tried after all others. Real time allows that, because each optional operation returns after all calls.
-func markTimeouts(part []*entry) {
+func timeouts(part []*entry) []bool {
 	if len(part) == 0 {
-		return
+		return nil
 	}
 	calls, returns := make([]int64, len(part)), make([]int64, len(part))
 	for i, op := range part {
@@ -152,13 +154,15 @@ func markTimeouts(part []*entry) {
 			clients[op.ClientId] = true
 		}
 	}
-	for _, op := range part {
+	areTimeouts := make([]bool, len(part))
+	for position, op := range part {
 		if op.Return >= lastCall {
 			laterCalls := len(calls) - sort.Search(len(calls), func(i int) bool { return calls[i] > op.Call })
 			isSharedEnd := last > 0 && op.Return == returns[last] && op.Return == returns[last-1]
-			op.isOptional = op.Return >= never || isSharedEnd || laterCalls > longRounds*len(clients) && laterCalls > minLaterCalls
+			areTimeouts[position] = op.Return >= never || isSharedEnd || laterCalls > longRounds*len(clients) && laterCalls > minLaterCalls
 		}
 	}
+	return areTimeouts
 }
 
 const (

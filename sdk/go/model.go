@@ -66,6 +66,27 @@ type Model struct {
 	DescribeState func(state any) string
 	// DescribeOperationMetadata returns the text of an operation's Metadata in timelines.
 	DescribeOperationMetadata func(metadata any) string
+	// IndependentValues declares that a legal sequence stays legal without all operations that mention some values, which are the
+	// numbers and strings in inputs and outputs. That is true of a queue, a stack or a register, but not of a counter. `labrys` can then
+	// prove a violation from a few operations. A check fails with an error if it notices that the declaration is false.
+	IndependentValues bool
+
+	// Whether it comes from [NondeterministicModel.ToModel].
+	hasSets bool
+}
+
+// members returns each possible state of a nondeterministic model as a set of its own, or nil if there is only one. An order is
+// possible from a set if it is possible from one of its members, and unlike sets, members do not multiply.
+func (model *Model) members(state any) []any {
+	set, isSet := state.([]any)
+	if !model.hasSets || !isSet || len(set) < 2 {
+		return nil
+	}
+	members := make([]any, len(set))
+	for i := range set {
+		members[i] = set[i : i+1 : i+1]
+	}
+	return members
 }
 
 // withDefaults returns a copy in which StepContext and the functions that describe are set.
@@ -100,6 +121,7 @@ type NondeterministicModel struct {
 	DescribeOperation         func(input, output any) string
 	DescribeState             func(state any) string
 	DescribeOperationMetadata func(metadata any) string
+	IndependentValues         bool
 }
 
 // ToModel returns a model whose state is the set of possible states, as a []any.
@@ -121,6 +143,8 @@ func (nondeterministic *NondeterministicModel) ToModel() Model {
 		DescribeOperation:         sets.DescribeOperation,
 		DescribeState:             sets.describe,
 		DescribeOperationMetadata: sets.DescribeOperationMetadata,
+		IndependentValues:         sets.IndependentValues,
+		hasSets:                   true,
 	}
 	if sets.Hash != nil {
 		model.Hash = sets.hash

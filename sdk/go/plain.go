@@ -11,9 +11,14 @@ import (
 //
 // This is the depth-first search of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993) with Lowe's cache ("Testing for
 // Linearizability", 2017). The level is the number of returns before the first one whose operation is not linearized.
+//
+// That search applies an operation that timed out as early as it can, which is hopeless if many never took effect. A thrifty search
+// tries those last, and only a few at a time. It can find an order, but its failure proves nothing.
 type plain struct {
 	model *Model
-	links []link
+	// For a thrifty search, the number of timeouts that it may apply among any thriftyWindow operations; otherwise 0.
+	thrift int
+	links  []link
 	// The links in order of return.
 	returns []int32
 	// The current configuration, and the operation to try next.
@@ -37,7 +42,11 @@ type link struct {
 	// An equal operation that is linearized first, or head. Both return after all calls, so the other order would fail in the same way.
 	twin         int32
 	isLinearized bool
+	// Whether a thrifty search takes it for a timeout.
+	isTimeout bool
 }
+
+const thriftyWindow = 16
 
 // head is the link that begins and ends the list. It is no operation, and never arrives.
 const head = 0
@@ -46,10 +55,14 @@ const head = 0
 type frame struct {
 	link, level int32
 	state       any
+	// The other states that the operation can lead to, which are still to be tried.
+	members []any
+	// Whether a thrifty search has tried all other operations, and is now trying the timeouts.
+	isAtTimeouts bool
 }
 
 // newPlain returns a search that has taken no step. It watches at least its first `watched` states for changes in place.
-func newPlain(model *Model, part []*entry, watched int) *plain {
+func newPlain(model *Model, part []*entry, watched, thrift int) *plain {
 	ops := append([]*entry(nil), part...)
 	sort.Slice(ops, func(a, b int) bool {
 		return ops[a].Call < ops[b].Call || ops[a].Call == ops[b].Call && ops[a].position < ops[b].position
@@ -60,6 +73,12 @@ func newPlain(model *Model, part []*entry, watched int) *plain {
 		links[i+1], returns[i] = link{op: op, previous: int32(i), next: int32((i + 2) % len(links))}, int32(i+1)
 	}
 	sort.Slice(returns, func(a, b int) bool { return links[returns[a]].op.Return < links[returns[b]].op.Return })
+
+	if thrift > 0 {
+		for i, isTimeout := range timeouts(ops) {
+			links[i+1].isTimeout = isTimeout
+		}
+	}
 
 	var free []uint32
 	level, slots, latest := int32(0), uint32(0), map[[2]any]int32{}
@@ -78,7 +97,7 @@ func newPlain(model *Model, part []*entry, watched int) *plain {
 		}
 	}
 
-	search := &plain{model: model, links: links, returns: returns, stack: make([]frame, 0, len(ops)), key: make([]uint64, 1+(slots+63)/64)}
+	search := &plain{model: model, thrift: thrift, links: links, returns: returns, stack: make([]frame, 0, len(ops)), key: make([]uint64, 1+(slots+63)/64)}
 	search.memo = newMemo(model, len(search.key), len(links), watched)
 	initial, _ := search.memo.insert(search.key, model.Init())
 	search.at, search.furthest = frame{link: links[head].next, state: initial}, frame{link: head, state: initial}
@@ -92,25 +111,46 @@ func (search *plain) run(ctx context.Context, moves int) CheckResult {
 		switch link := &search.links[at.link]; {
 		case int(at.level) == len(search.returns):
 			return Ok
+		case len(at.members) > 0:
+			next := at.members[0]
+			at.members = at.members[1:]
+			search.take(next)
+		case link.arrival > at.level && !at.isAtTimeouts && search.mayApplyTimeout():
+			at.link, at.isAtTimeouts = search.links[head].next, true
 		case link.arrival > at.level && len(search.stack) == 0:
 			return Illegal
 		case link.arrival > at.level:
 			search.undo()
-		case !search.links[link.twin].isLinearized:
+		case !search.links[link.twin].isLinearized || search.isPostponed(at.link) != at.isAtTimeouts:
 			at.link = link.next
 		default:
 			isPossible, next := search.model.StepContext(ctx, at.state, link.op.Input, link.op.Output)
 			if hasEnded(done) {
 				return Unknown
 			}
-			if isPossible {
-				search.take(next)
-			} else {
+			if !isPossible {
 				at.link = link.next
+			} else if at.members = search.model.members(next); at.members == nil {
+				search.take(next)
 			}
 		}
 	}
 	return Unknown
+}
+
+// isPostponed returns whether an operation is a timeout, and some other operation is still due before the timeouts.
+func (search *plain) isPostponed(link int32) bool {
+	return search.links[link].isTimeout && !search.links[search.returns[search.at.level]].isTimeout
+}
+
+func (search *plain) mayApplyTimeout() bool {
+	left := search.thrift
+	for i := len(search.stack) - 1; left > 0 && i >= 0 && i >= len(search.stack)-thriftyWindow; i-- {
+		if search.stack[i].isAtTimeouts {
+			left--
+		}
+	}
+	return left > 0
 }
 
 // take linearizes the current operation, unless that leads to a configuration that has been visited.
@@ -122,7 +162,7 @@ func (search *plain) take(state any) {
 	for ; int(at.level) < len(search.returns) && links[search.returns[at.level]].isLinearized; at.level++ {
 		search.flip(search.returns[at.level])
 	}
-	search.key[0] = uint64(at.level)
+	search.key[0], at.members, at.isAtTimeouts = uint64(at.level), nil, false
 	var isNew bool
 	if at.state, isNew = search.memo.insert(search.key, state); !isNew {
 		search.undo()
@@ -134,7 +174,7 @@ func (search *plain) take(state any) {
 	at.link = links[head].next
 }
 
-// undo takes back the last step, and moves on to the operation after it.
+// undo takes back the last step, and moves on to its next possible state, or else to the operation after it.
 func (search *plain) undo() {
 	before := search.stack[len(search.stack)-1]
 	search.stack = search.stack[:len(search.stack)-1]
@@ -144,7 +184,9 @@ func (search *plain) undo() {
 		search.flip(passed)
 	}
 	search.flip(before.link)
-	search.at = frame{link: link.next, level: before.level, state: before.state}
+	if search.at = before; len(before.members) == 0 {
+		search.at.link = link.next
+	}
 }
 
 func (search *plain) flip(link int32) {

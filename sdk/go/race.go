@@ -12,14 +12,16 @@ import (
 
 const (
 	// The time for which the plain searches run alone. A step for `labrys` crosses a socket, which pays off only on hard histories.
-	headStart             = 500 * time.Millisecond
-	headStartPerOperation = 50 * time.Microsecond
+	headStart             = 50 * time.Millisecond
+	headStartPerOperation = 10 * time.Microsecond
 	// The moves of a search before it lets the others run.
 	movesPerTurn = 4096
 	// When the searches hold this many configurations, which take at least 700 MB, they leave their partitions to `labrys`.
 	maxConfigurations = 1 << 24
 	// The number of early states that are watched for changes in place, in all partitions together.
 	watchedStates = 256
+	// The plain search has this many turns for each of the thrifty one, unless that has got further.
+	turnsPerThrifty = 4
 )
 
 // race is what the plain searches of one check share.
@@ -70,7 +72,7 @@ func (task task) decide() (verdict, error) {
 			return unknown, nil
 		case <-timer.C:
 			if _, err := exec.LookPath("labrys"); err != nil {
-				unknown.text += " With the program `labrys` in PATH, hard histories are often decided sooner."
+				unknown.text += " Installing the program `labrys` in PATH would help: it decides many hard histories at once."
 				continue
 			}
 			rest := task
@@ -152,8 +154,7 @@ func (race *race) search(ctx context.Context, part int) {
 		}
 		race.outcomes <- found
 	}()
-	search = newPlain(&race.model, race.task.parts[part], 2+watchedStates/len(race.task.parts))
-	found.result = race.finish(ctx, search)
+	found.result = race.finish(ctx, race.task.parts[part], &search)
 	switch {
 	case found.result == Unknown:
 	case !search.memo.isIntact():
@@ -166,15 +167,35 @@ func (race *race) search(ctx context.Context, part int) {
 	hasReturned = true
 }
 
-// finish gives search turns until it has a verdict, ctx ends, or it must leave the memory to `labrys`.
-func (race *race) finish(ctx context.Context, search *plain) CheckResult {
+// finish gives turns to the plain search and to thrifty ones until there is a verdict, ctx ends, or they must leave the memory to
+// `labrys`. It keeps the search that ran last in current.
+func (race *race) finish(ctx context.Context, part []*entry, current **plain) CheckResult {
 	var held int64
 	defer func() { atomic.AddInt64(&race.configurations, -held) }()
-	for !hasEnded(ctx.Done()) {
-		if result := race.turn(ctx, search); result != Unknown {
+	start := func(thrift int) *plain {
+		return newPlain(&race.model, part, 2+watchedStates/len(race.task.parts), thrift)
+	}
+	complete, thrifty := start(0), (*plain)(nil)
+	for turn := 1; !hasEnded(ctx.Done()); turn++ {
+		if turn == turnsPerThrifty+4*len(part)/movesPerTurn && hasTimeouts(part) {
+			thrifty = start(1)
+		}
+		*current = complete
+		if thrifty != nil && (turn%turnsPerThrifty == 0 || turn%2 == 0 && thrifty.furthest.level > complete.furthest.level) {
+			*current = thrifty
+		}
+		result := race.turn(ctx, *current)
+		if result == Illegal && *current == thrifty {
+			if thrifty = nil; (*current).thrift < thriftyWindow {
+				thrifty = start((*current).thrift + 1)
+			}
+		} else if result != Unknown {
 			return result
 		}
-		added := int64(len(search.memo.configurations)) - held
+		added := int64(len(complete.memo.configurations)) - held
+		if thrifty != nil {
+			added += int64(len(thrifty.memo.configurations))
+		}
 		held += added
 		if atomic.AddInt64(&race.configurations, added) > maxConfigurations && hasEnded(race.joined) {
 			break
@@ -184,6 +205,15 @@ func (race *race) finish(ctx context.Context, search *plain) CheckResult {
 		}
 	}
 	return Unknown
+}
+
+func hasTimeouts(part []*entry) bool {
+	for _, isTimeout := range timeouts(part) {
+		if isTimeout {
+			return true
+		}
+	}
+	return false
 }
 
 func (race *race) turn(ctx context.Context, search *plain) CheckResult {

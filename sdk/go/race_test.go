@@ -58,7 +58,7 @@ func isLinearizable(t *testing.T, model Model, history []Operation) bool {
 		t.Fatal(found.text, err)
 	}
 	for part, order := range found.orders {
-		isRight := len(order) == len(task.parts[part]) && task.accepts(context.Background(), order)
+		isRight := len(order) == len(task.parts[part]) && task.accepts(context.Background(), order, len(order))
 		for i, op := range order {
 			for _, later := range order[i+1:] {
 				isRight = isRight && later.Return >= op.Call && later.position != op.position

@@ -98,7 +98,7 @@ func (session *session) other(line []byte) []byte {
 	switch {
 	case request.Request == "hello":
 		// States that == compares by address would fail the recheck. This package detects changed states by itself.
-		return []byte(`{"provides":["step"],"relative":true,"recheck":false}`)
+		return []byte(fmt.Sprintf(`{"provides":["step"],"relative":true,"recheck":false,"independent_values":%t}`, session.model.IndependentValues))
 	case request.State != nil:
 		return []byte(`{"text":` + quote(session.model.DescribeState(session.states().states[*request.State].state)) + "}")
 	case request.Operation != nil:
@@ -118,16 +118,19 @@ func (session *session) states() *numbering {
 
 func (session *session) partitions(reply, request []byte) []byte {
 	reply = append(reply, `{"partitions":[`...)
+	var values []byte
 	// Quotes inside strings are escaped, so this marker can only begin an operation.
 	for _, operation := range bytes.Split(request, []byte(`{"id":`))[1:] {
 		id, _ := nextInteger(operation)
+		values = append(appendValues(values, session.operations[id]), ',')
 		if key := session.operations[id].key; key == noKey {
 			reply = append(reply, "null,"...)
 		} else {
 			reply = append(strconv.AppendInt(reply, int64(key), 10), ',')
 		}
 	}
-	return append(bytes.TrimSuffix(reply, []byte(",")), "]}"...)
+	reply = append(bytes.TrimSuffix(reply, []byte(",")), `],"values":[`...)
+	return append(append(reply, bytes.TrimSuffix(values, []byte(","))...), "]}"...)
 }
 
 func (session *session) step(reply, request []byte) []byte {
@@ -158,8 +161,16 @@ func (session *session) step(reply, request []byte) []byte {
 		if isPossible {
 			// A refused step is verified only with the next one, because it is often much cheaper than the hash.
 			session.verify(from)
-			to, unverified = numbers.number(next, numbers.states[from].origin+mix(0, uint64(op.class))), -1
-			reply = append(strconv.AppendInt(append(reply, '['), int64(to), 10), "],"...)
+			origin, members := numbers.states[from].origin+mix(0, uint64(op.class)), session.model.members(next)
+			if members != nil {
+				next, members = members[0], members[1:]
+			}
+			to, unverified = numbers.number(next, origin), -1
+			reply = strconv.AppendInt(append(reply, '['), int64(to), 10)
+			for _, member := range members {
+				reply = strconv.AppendInt(append(reply, ','), int64(numbers.number(member, origin)), 10)
+			}
+			reply = append(reply, "],"...)
 		} else {
 			reply = append(reply, "[],"...)
 		}

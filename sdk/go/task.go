@@ -102,12 +102,13 @@ func (task task) completed(ctx context.Context, part, order []*entry) []*entry {
 	for _, op := range order {
 		isOrdered[op.position] = true
 	}
+	searched := len(order)
 	for _, op := range part {
 		if !isOrdered[op.position] {
 			order = append(order, op)
 		}
 	}
-	if task.accepts(ctx, order) {
+	if task.accepts(ctx, order, searched) {
 		return order
 	}
 	for _, op := range part {
@@ -116,11 +117,15 @@ func (task task) completed(ctx context.Context, part, order []*entry) []*entry {
 	return nil
 }
 
-func (task task) accepts(ctx context.Context, order []*entry) (isPossible bool) {
+// accepts replays order. After its first `exact` operations it follows only one possible state, because each timeout may double them.
+func (task task) accepts(ctx context.Context, order []*entry, exact int) (isPossible bool) {
 	// If the search needs the step that panics, it reports the panic.
 	defer func() { _ = recover() }()
 	step, state := task.model.withDefaults().StepContext, task.model.Init()
-	for _, op := range order {
+	for position, op := range order {
+		if members := task.model.members(state); members != nil && position >= exact {
+			state = members[0]
+		}
 		isAccepted, next := step(ctx, state, op.Input, op.Output)
 		if !isAccepted || ctx.Err() != nil {
 			return false
