@@ -80,7 +80,11 @@ fn rate(facts: &Facts<'_>, wanted: impl Fn(&labrys_history::Operation) -> bool) 
 
 fn by_outcome(facts: &Facts<'_>) -> Vec<Line> {
     let dashes = [None, Some((7, 3)), Some((2, 3))];
-    let totals = facts.outcomes();
+    let mut totals = [0_u64; OUTCOMES.len()];
+    // An operation that is still in flight at the end is in no window.
+    for operation in &facts.operations {
+        totals[outcome_index(operation)] += u64::from(operation.completion().time_ns().is_some());
+    }
     let line = |position: usize| Line {
         name: format!("{} ({})", OUTCOMES[position], count(totals[position])),
         colour: OUTCOME_COLOURS[position],
