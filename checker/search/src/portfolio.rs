@@ -22,7 +22,6 @@
 //! the others get only a few steps for 64 of its own.
 
 use std::cell::RefCell;
-use std::time::Duration;
 
 use crate::budget::{Exhausted, Meter, Pace};
 use crate::guided;
@@ -47,8 +46,6 @@ const WORK_PER_CHECK: u64 = 64;
 /// The pair (a, b) limits the search for an order that reaches a proven bound to a × that level + b
 /// steps.
 const LOCATING: (u64, u64) = (48, 1 << 14);
-/// The time for that search, and for testing a declaration, even if the check's own is up.
-const AFTERMATH: Duration = Duration::from_secs(3);
 
 /// Who gets how much work.
 #[derive(Clone, Copy)]
@@ -108,7 +105,7 @@ pub fn solve(
             Independence::Declared,
             None,
         ) if !model.is_fragile() => {
-            let breach = breach(model, problem, path, meter).ok().flatten();
+            let breach = find_breach(model, problem, path, meter).ok().flatten();
             Solved { finding: breach.map(Finding::Breach), ..solved }
         }
         _ => solved,
@@ -117,15 +114,6 @@ pub fn solve(
 
 fn head_start(problem: &Problem) -> u64 {
     HEAD_START.0 * problem.entries.len() as u64 + HEAD_START.1
-}
-
-fn breach(
-    model: &dyn Machine,
-    problem: &Problem,
-    path: &[Taken],
-    meter: &Meter<'_>,
-) -> Result<Option<Vec<u32>>, Exhausted> {
-    meter.with_more_time(AFTERMATH, |meter| find_breach(model, problem, path, meter))
 }
 
 /// The lanes that can be paused. The main one cannot, so it runs them whenever it reports its work.
@@ -358,7 +346,7 @@ impl<'p> Rivals<'p> {
             let path = self.lanes[lane].search.as_ref()?.longest()?;
             let is_declared = model.independence() == Independence::Declared;
             // Operations prove nothing, and are not even suspects, unless the model passes the test.
-            self.finding = match (breach(model, problem, &path, meter).ok()?, is_declared) {
+            self.finding = match (find_breach(model, problem, &path, meter).ok()?, is_declared) {
                 (Some(breach), true) => Some(Finding::Breach(breach)),
                 (Some(_), false) => None,
                 (None, true) => Some(Finding::Proof(operations)),
@@ -394,14 +382,12 @@ impl<'p> Rivals<'p> {
         let mut there = searches.filter(|search| search.furthest() == bound);
         there.find_map(|search| search.longest()).or_else(|| {
             // Without the wrong result, which may have misled it.
-            self.meter.with_more_time(AFTERMATH, |meter| {
-                let mut search =
-                    guided::Search::new(self.model, self.problem, meter, bound).ok()?;
-                match search.run(LOCATING.0 * u64::from(bound) + LOCATING.1).ok()?? {
-                    Found::Linearization(path) => Some(path),
-                    Found::Nothing { .. } | Found::GivenUp(_) => None,
-                }
-            })
+            let mut search =
+                guided::Search::new(self.model, self.problem, self.meter, bound).ok()?;
+            match search.run(LOCATING.0 * u64::from(bound) + LOCATING.1).ok()?? {
+                Found::Linearization(path) => Some(path),
+                Found::Nothing { .. } | Found::GivenUp(_) => None,
+            }
         })
     }
 
