@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 )
 
 // Setting is a key of the test's campaign.
@@ -123,6 +124,7 @@ type testOutcome struct {
 
 func runOutside(t *testing.T, name string, options Fields) (result testOutcome, err error) {
 	preventCaching()
+	watchingRunner.Do(func() { go exitWithRunner() })
 	program, err := exec.LookPath("labrys")
 	if err != nil {
 		return result, fmt.Errorf("%w. Install it, or add its directory to PATH", err)
@@ -163,6 +165,22 @@ func runOutside(t *testing.T, name string, options Fields) (result testOutcome, 
 		return result, fmt.Errorf("`labrys own-test` has no result (%v). Update labrys", err)
 	}
 	return result, json.Unmarshal(printed.Bytes(), &result)
+}
+
+var (
+	runner         = os.Getppid()
+	watchingRunner sync.Once
+)
+
+// exitWithRunner ends this process, and so its runs, if `go test` is killed.
+func exitWithRunner() {
+	// Only `go test` sets this flag. A test that was started by hand may outlive its shell.
+	if marker := flag.Lookup("test.paniconexit0"); marker != nil && marker.Value.String() == "true" {
+		for os.Getppid() == runner {
+			time.Sleep(200 * time.Millisecond)
+		}
+		os.Exit(1)
+	}
 }
 
 // preventCaching keeps `go test` from reusing a pass. It knows the variables that a test reads, but

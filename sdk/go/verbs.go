@@ -94,16 +94,12 @@ func (c *Cluster) WaitForLog(node *Node, pattern string, since int64) string {
 func (c *Cluster) WaitUntil(condition func() error) {
 	c.t.Helper()
 	began := time.Now()
-	pause := 5 * time.Millisecond
 	for err := condition(); err != nil; err = condition() {
 		if waited := time.Since(began); waited.Milliseconds() >= c.timeoutMs {
 			const format = "waited %.1f s for a condition, but it last returned: %v"
 			c.check(&CallError{"timeout", fmt.Sprintf(format, waited.Seconds(), err)})
 		}
-		time.Sleep(pause)
-		if pause < 200*time.Millisecond {
-			pause += pause / 8
-		}
+		time.Sleep(5*time.Millisecond + time.Since(began)/50)
 	}
 }
 
