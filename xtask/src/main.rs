@@ -6,6 +6,7 @@
 mod book;
 mod demo;
 mod dist;
+mod languages;
 mod packages;
 mod tests;
 mod tools;
@@ -25,7 +26,7 @@ const HELP: &str = "Usage: cargo xtask TASK [ARGS]
   test NAME  Run those of these tests whose names contain NAME
   test --all Also run the variations, the benchmarks and the slow tests, and fail if a \
     prerequisite is missing
-  lint       Check the Rust, the JavaScript, the workflows and the book; warnings are errors
+  lint       Check the Rust, Python, Go and JavaScript, the workflows and the book
   book       Build the documentation in target/book, and check its links
   dist       Build the files of a release in target/dist
   setup      Install the system packages that Labrys and its tests need (uses sudo apt-get)
@@ -84,6 +85,8 @@ fn lint() -> Result<()> {
             .args(["ci", "nightly", "release"].map(|name| format!(".github/workflows/{name}.yml"))),
     )?;
     packages::install_for_lints()?;
+    languages::lint_python()?;
+    languages::lint_go()?;
     for npm in [&["ci", "--silent"][..], &["run", "--silent", "check"]] {
         succeed(Command::new("npm").args(npm).current_dir("reports"))?;
     }

@@ -22,6 +22,7 @@ const FOR_TESTS: &[Package] = &[
     ("e2fsprogs", "mkfs.ext4"),
     ("etcd-client", "etcdctl"),
     ("faketime", "faketime"),
+    ("golang-go", "go"),
     ("jq", "jq"),
     ("nftables", "nft"),
     ("openssh-client", "ssh"),
@@ -70,17 +71,16 @@ const FOR_SLOW_TESTS: &[Package] = &[
 ];
 
 /// Toolchains for the SDKs. They are large, so only `--all` installs them.
-const TOOLCHAINS: &[Package] =
-    &[("default-jdk-headless", "javac"), ("golang-go", "go"), ("nodejs", "node")];
+const TOOLCHAINS: &[Package] = &[("default-jdk-headless", "javac"), ("nodejs", "node")];
 
 /// Installs what `labrys test` needs.
 pub fn install_for_labrys() -> Result<()> {
     install(FOR_LABRYS)
 }
 
-/// Installs what the lints of the report's JavaScript need.
+/// Installs what the lints of JavaScript, Go and Python need.
 pub fn install_for_lints() -> Result<()> {
-    install(&[("npm", "npm")])
+    install(&[("npm", "npm"), ("golang-go", "go"), ("python3-venv", "/usr/share/doc/python3-venv")])
 }
 
 /// Installs what the tests need. If a package cannot be installed, this fails when `all` is set.

@@ -43,6 +43,20 @@ pub fn actionlint() -> Result<Command> {
     })
 }
 
+/// Installs ruff and mypy, and returns their directory. Those in `PATH` would not do, because each
+/// version finds other things, and mypy needs the types of pytest.
+pub fn python_lints() -> Result<PathBuf> {
+    let prefix = std::path::absolute(built("tools/python-lints"))?;
+    let programs = prefix.join("bin");
+    if !programs.join("pip").exists() {
+        succeed(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&prefix))?;
+    }
+    let mut install = Command::new(programs.join("pip"));
+    install.args(["install", "--quiet", "--disable-pip-version-check", "--no-compile"]);
+    succeed(install.args(["ruff==0.17.8", "mypy==2.5.0", "pytest==9.2.0"]))?;
+    Ok(programs)
+}
+
 /// Returns the command for `program`. If it is not in `PATH`, installs it below `target/tools`:
 /// conda-forge's build of `package` if micromamba is there, or else `from_source`.
 fn tool(program: &str, package: &str, from_source: fn(PathBuf) -> Command) -> Result<Command> {

@@ -64,7 +64,7 @@ class Fault:
         """Ends the fault, unless it has ended. Nodes that it has kept down are started."""
         self._cluster._call("end", id=self._begun["id"])
 
-    def __enter__(self) -> Fault:
+    def __enter__(self) -> Fault:  # noqa: PYI034 (`Self` needs Python 3.11)
         return self
 
     def __exit__(self, exception_type: object, *_: object) -> None:
@@ -241,7 +241,7 @@ class Cluster:
                 value = condition()
                 if value:
                     return value
-            except Exception as raised:
+            except Exception as raised:  # noqa: BLE001 (the user's client may raise anything)
                 error = raised
             waited = time.monotonic() - began
             if waited >= (self._timeout if timeout is None else timeout):

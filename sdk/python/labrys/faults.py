@@ -52,7 +52,7 @@ class _Host:
                 response = {"outcome": "declined", "reason": str(decline) or "it gave no reason"}
             except Unavailable as error:
                 response = {"outcome": "gave-up", "error": _describe(error)}
-            except (Exception, SystemExit) as error:
+            except (Exception, SystemExit) as error:  # noqa: BLE001 (Labrys reports it)
                 response = {"outcome": "error", "error": _describe(error)}
             self._send(response)
 

@@ -32,7 +32,7 @@ _OUTER_OPTIONS = frozenset(
     """file_or_dir keyword markexpr deselect ignore ignore_glob maxfail lf failedfirst newfirst stepwise stepwise_skip cacheclear
     verbose quiet color reportchars no_header no_summary durations xmlpath junitprefix capture plugins inifilename rootdir basetemp
     log_file numprocesses maxprocesses dist distload tx loadgroup cov_source cov_report reruns timeout htmlpath report_log
-    labrys_sim labrys_seed labrys_seeds labrys_options""".split()
+    labrys_sim labrys_seed labrys_seeds labrys_options""".split()  # noqa: SIM905
 )
 
 
@@ -176,12 +176,15 @@ def _run(item: pytest.Item) -> dict[str, Any]:
         options.update(zip(["system"], mark.args), **mark.kwargs)
     is_debugged = config.getoption("usepdb", False) or config.getoption("trace", False)
     has_terminal = not hasattr(config, "workerinput") and sys.__stdin__ is not None
-    test = "::".join([os.path.relpath(item.path, config.rootpath), *item.nodeid.split("::", 1)[1:]])
+
+    def test_from(directory: os.PathLike[str]) -> str:
+        return "::".join([os.path.relpath(item.path, directory), *item.nodeid.split("::", 1)[1:]])
+
     request = {
         "protocol": PROTOCOL,
         "name": item.nodeid,
-        "command": _inner_command(config, test),
-        "repeat": ["pytest", config.cwd_relative_nodeid(item.nodeid)],
+        "command": _inner_command(config, test_from(config.rootpath)),
+        "repeat": ["pytest", test_from(config.invocation_params.dir)],
         "options": options,
         "is_live": has_terminal,
         "is_debugged": bool(is_debugged),
