@@ -31,6 +31,7 @@ mod images;
 mod interrupt;
 mod oracles;
 mod own_faults;
+mod own_tests;
 mod pipeline;
 mod power_cuts;
 mod programs;
