@@ -1,4 +1,3 @@
-use labrys_faults::plan::FaultKind;
 use labrys_faults::types::Family;
 
 use super::checks::MAX_TOML_SEED;
@@ -257,7 +256,10 @@ fn libfaketime_requires_the_local_testbed() {
     ];
     assert_rejected("clock-by = 'libfaketime'", &cases);
     let names = kinds(&config("clock-by = 'libfaketime'\nnemesis = ['all']"));
-    assert!(names.contains(&"resource-processor") && !names.contains(&"resource"), "{names:?}");
+    assert!(
+        names.contains(&"resource-processor".to_owned()) && !names.contains(&"resource".to_owned()),
+        "{names:?}"
+    );
 }
 
 #[test]
@@ -379,8 +381,11 @@ fn ext4_supports_power_cuts_and_no_other_disk_fault() {
         DiskKind::Ext4
     );
     let names = kinds(&config("disk = 'ext4'\nnemesis = ['all']"));
-    assert!(names.contains(&"power-cut-plain"), "{names:?}");
-    assert!(!names.contains(&"power-cut") && !names.contains(&"disk"), "{names:?}");
+    assert!(names.contains(&"power-cut-plain".to_owned()), "{names:?}");
+    assert!(
+        !names.contains(&"power-cut".to_owned()) && !names.contains(&"disk".to_owned()),
+        "{names:?}"
+    );
     let cut =
         "{ at-ms = 1, duration-ms = 1, kind = 'power-cut', target = 'all', loss = 'everything' }";
     // Explicit faults replace planned ones.
