@@ -74,6 +74,24 @@ for seed in 1 2; do
     expect 0 sim --system db --seed $seed --name default --time-limit 20s --rate 3 --concurrency 2
 done
 
+# A fault and a test of the user's own.
+cat > db/faults.py <<'END'
+def bounce(cluster, random):
+    cluster.kill(cluster.targets)
+END
+{ echo 'own-faults.bounce = "db/faults.py"'; sed 's/kind = "kill"/kind = "bounce"/' kill.toml; } > own.toml
+expect 0 sim own.toml --seed 1 --name own-fault
+cat > own-test.toml <<'END'
+system = "db"
+own-test = "fails"
+command = ["python3", "-c", """import os, socket
+link = socket.socket(socket.AF_UNIX)
+link.connect(os.environ["LABRYS_CONTROL"])
+link.sendall(b'{"call": "finish", "failure": {"error": "Failed", "message": "as it should"}}\\n')
+link.recv(99)"""]
+END
+expect 1 sim own-test.toml --seed 1 --name own-test
+
 # A gate in two shards. One campaign has a violation with a waiver.
 cat > gate.toml <<'END'
 test-count = 2

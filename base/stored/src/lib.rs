@@ -68,11 +68,11 @@ impl Format {
     /// Returns the version that this Labrys writes.
     pub const fn version(self) -> u32 {
         match self {
-            Format::Run => 2,
+            Format::Run => 3,
             Format::Verdict => 2,
             Format::Gate => 2,
             Format::Progress => 2,
-            Format::Journal => 2,
+            Format::Journal => 3,
             Format::Trials => 1,
         }
     }

@@ -87,7 +87,10 @@ impl OwnTest {
             // The system is not to blame for a test that has never reached it.
             (Some(code), None) if finish.is_none() => undecided(
                 UnknownKind::NothingTested,
-                format!("exited with code {code} before it made any call, so the test has not run"),
+                format!(
+                    "exited with code {code} before it made any call, so the test has not run. If \
+                     it needs a variable, name that in the description's `pass-environment`"
+                ),
             ),
             (Some(0), None) => None,
             (Some(code), None) => Some(CommandProblem::Failed(CommandFailure::Exit {

@@ -48,13 +48,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_cmdline_main(config: pytest.Config) -> None:
     if config.option.labrys_options:
-        vars(config.option).update(pickle.loads(bytes.fromhex(config.option.labrys_options)))
+        vars(config.option).update(pickle.loads(config.option.labrys_options.encode("latin-1")))
     if SOCKET:
         # `addopts` may ask for these too.
         defaults = vars(_parsers[-1].parse_known_args([]))
         for name in _OUTER_OPTIONS & set(defaults) - {"file_or_dir", "capture", "plugins", "verbose", "no_header", "no_summary"}:
             setattr(config.option, name, defaults[name])
         config.option.verbose = -2
+        del config.args[:-1]
         config.pluginmanager.register(_Inner())
 
 
@@ -99,6 +100,11 @@ class _Inner:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._reports.append(self._config.hook.pytest_report_to_serializable(config=self._config, report=report))
 
+    def pytest_itemcollected(self, item: pytest.Item) -> None:
+        # The outer pytest has decided to run it, by variables that the simulator may lack.
+        for node in item.listchain():
+            node.own_markers[:] = [mark for mark in node.own_markers if mark.name not in ("skip", "skipif")]
+
     def pytest_sessionstart(self, session: pytest.Session) -> None:
         self._config = session.config
 
@@ -121,10 +127,13 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
         return None
     hook = item.ihook
     hook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
-    for report in _reports_of(item):
-        hook.pytest_runtest_logreport(report=report)
+    reports = _reports_of(item)
     # The fixtures of earlier tests end here, if the next test is outside their scope.
-    item.session._setupstate.teardown_exact(nextitem)
+    ending = pytest.CallInfo.from_call(lambda: item.session._setupstate.teardown_exact(nextitem), "teardown")
+    if ending.excinfo is not None:
+        reports[-1] = pytest.TestReport.from_item_and_call(item, ending)
+    for report in reports:
+        hook.pytest_runtest_logreport(report=report)
     hook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
     return True
 
@@ -144,7 +153,7 @@ def _reports_of(item: pytest.Item) -> list[pytest.TestReport]:
         if skip:
             return without_test("skipped", (str(item.path), (item.location[1] or 0) + 1, skip.reason))
         result = _run(item)
-    except (Error, pytest.fail.Exception) as error:
+    except (Error, TypeError, pytest.fail.Exception) as error:
         return without_test("failed", str(error))
     config = item.config
     reports = [config.hook.pytest_report_from_serializable(config=config, data=data) for data in result["report"] or []]
@@ -152,6 +161,8 @@ def _reports_of(item: pytest.Item) -> list[pytest.TestReport]:
         return without_test("failed", "\n".join(filter(None, [result["message"], result["output"]])))
     for report in reports:
         report.nodeid, report.location = item.nodeid, item.location
+        if config.option.capture == "no" and report.when == "teardown":
+            print(report.capstdout + report.capstderr, end="")
         if report.skipped and isinstance(report.longrepr, list):
             report.longrepr = tuple(report.longrepr)  # JSON has no tuples.
     if result["passed"]:
@@ -180,18 +191,20 @@ def _run(item: pytest.Item) -> dict[str, Any]:
     def test_from(directory: os.PathLike[str]) -> str:
         return "::".join([os.path.relpath(item.path, directory), *item.nodeid.split("::", 1)[1:]])
 
+    switches = {"LABRYS_SIM": "1" if config.option.labrys_sim else None}
+    switches.update(LABRYS_SEEDS=config.option.labrys_seeds, LABRYS_SEED=config.option.labrys_seed)
+    environment = {**os.environ, **{name: value for name, value in switches.items() if value is not None}}
+    # `-s` must not change the course of a simulated test.
+    capture_method = config.option.capture if environment.get("LABRYS_SIM", "") in ("", "0") else "fd"
     request = {
         "protocol": PROTOCOL,
         "name": item.nodeid,
-        "command": _inner_command(config, test_from(config.rootpath)),
+        "command": _inner_command(config, test_from(config.rootpath), capture_method),
         "repeat": ["pytest", test_from(config.invocation_params.dir)],
         "options": options,
         "is_live": has_terminal,
         "is_debugged": bool(is_debugged),
     }
-    switches = {"LABRYS_SIM": "1" if config.option.labrys_sim else None}
-    switches.update(LABRYS_SEEDS=config.option.labrys_seeds, LABRYS_SEED=config.option.labrys_seed)
-    environment = {**os.environ, **{name: value for name, value in switches.items() if value is not None}}
     if hasattr(config, "cache"):
         config.cache.mkdir("labrys")  # The simulator must see the same files in the first session as in later ones.
     capture = config.pluginmanager.get_plugin("capturemanager")
@@ -201,20 +214,30 @@ def _run(item: pytest.Item) -> dict[str, Any]:
             stack.callback(capture.suspend_global_capture)
             stack.callback(capture.resume_global_capture)
         command = [_program(), "own-test", json.dumps(request, default=os.fspath)]
-        ended = subprocess.run(command, cwd=config.rootpath, env=environment, stdout=subprocess.PIPE, check=False)
-    if not ended.stdout:
-        raise Error(f"`labrys own-test` has ended without a result (exit code {ended.returncode}). Update labrys")
-    result: dict[str, Any] = json.loads(ended.stdout)
+        stdin = None if is_debugged or os.isatty(0) else subprocess.DEVNULL
+        process = stack.enter_context(subprocess.Popen(command, cwd=config.rootpath, env=environment, stdin=stdin, stdout=subprocess.PIPE))
+        try:
+            printed, _ = process.communicate()
+        except BaseException:  # Such as Ctrl-C. Labrys needs a moment to tidy up.
+            process.terminate()
+            process.communicate()
+            raise
+    if not printed:
+        raise Error(f"`labrys own-test` has ended without a result (exit code {process.returncode}). Update labrys")
+    result: dict[str, Any] = json.loads(printed)
     return result
 
 
-def _inner_command(config: pytest.Config, test: str) -> list[str]:
+def _inner_command(config: pytest.Config, test: str, capture: str) -> list[str]:
     command = [sys.executable, "-m", "pytest", test, "-p", __name__, "--rootdir=.", "--no-header", "--no-summary"]
-    command += ["-o", "cache_dir=/dev/shm/pytest-cache", "-o", "console_output_style=classic", f"--capture={config.option.capture}"]
+    command += ["-o", "cache_dir=/dev/shm/pytest-cache", "-o", "console_output_style=classic", f"--capture={capture}"]
+    if hasattr(config.option, "no_cov"):  # One test would miss the threshold of pytest-cov.
+        command.append("--no-cov")
     if config.inipath:
         command += ["-c", os.path.relpath(config.inipath, config.rootpath)]
     command += [word for plugin in config.option.plugins if plugin != __name__ for word in ("-p", plugin)]
     defaults = vars(_parsers[-1].parse_known_args([]))
     given = vars(config.option).items()
     changed = {name: value for name, value in sorted(given) if name not in _OUTER_OPTIONS and value != defaults.get(name, value)}
-    return command + ([f"--labrys-options={pickle.dumps(changed).hex()}"] if changed else [])
+    # Protocol 0 keeps text as text, so that Labrys can find and mask the secrets in it.
+    return command + (["--labrys-options=" + pickle.dumps(changed, 0).decode("latin-1")] if changed else [])

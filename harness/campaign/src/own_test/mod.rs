@@ -13,6 +13,7 @@ use labrys_checker::verdict::Validity;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::shard::Shard;
 use labrys_run::control::check_version;
+use labrys_run::recorded::result::RunResult;
 use labrys_run::runner::RunRequest;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -54,14 +55,20 @@ pub struct TestRequest {
 /// The request is not valid.
 pub fn run(tester: &Tester, request: &TestRequest, switches: &Switches) -> Result<TestOutcome> {
     check_version(request.protocol).map_err(|problem| anyhow!(problem))?;
-    let options = options::of(request, switches)?;
+    let mut options = options::of(request, switches)?;
     // The simulator takes the same seeds each time, so that a commit gets the same result.
     let fresh_seed = || if switches.is_simulated { 1 } else { random_seed().0 };
     let first = switches.seed.or(options.seed.map(|seed| seed.0)).unwrap_or_else(fresh_seed);
     let seeds = Seeds::consecutive(first, Some(switches.seeds), Shard::default())?;
+    let (config, _) = RunRequest::new(options.clone()).with_seed(first).configure()?;
+    if switches.is_simulated {
+        // All seeds get the same date, even around midnight.
+        options.date = Some(config.date);
+    }
+    let switches = Switches { date: options.date.clone(), ..switches.clone() };
     let run_request = RunRequest::new(options);
-    run_request.clone().with_seed(first).configure()?;
-    let mut runs = tester.run_series(&run_request, &Series::of(seeds), |_| ());
+    let series = Series { keep_going: false, ..Series::of(seeds) };
+    let mut runs = tester.run_series(&run_request, &series, |_| ());
     let validity = crate::validity_of(&runs);
     let deciding = runs.iter().position(|run| run.is(Validity::Invalid));
     let deciding = deciding.or_else(|| runs.iter().position(|run| !run.is(Validity::Valid)));
@@ -71,10 +78,14 @@ pub fn run(tester: &Tester, request: &TestRequest, switches: &Switches) -> Resul
         deciding.or(runs.len().checked_sub(1))
     };
     let shown = runs.swap_remove(position.ok_or_else(|| anyhow!("the test was interrupted"))?);
-    let outcome = TestOutcome::of(request, switches, &shown, validity == Validity::Valid);
-    for run in runs.iter().chain(outcome.passed.then_some(&shown)) {
-        let directory = run.run_directory.as_deref().map(RunDirectory::open).transpose()?;
-        directory.as_ref().map_or(Ok(()), RunDirectory::remove)?;
+    let outcome = TestOutcome::of(request, &switches, &shown, validity == Validity::Valid);
+    // An error in tidying up must not replace the outcome.
+    let directory_of = |run: &RunResult| RunDirectory::open(run.run_directory.as_deref()?).ok();
+    for directory in runs.iter().filter_map(directory_of) {
+        let _ = directory.remove();
+    }
+    if let Some(directory) = directory_of(&shown) {
+        let _ = if outcome.passed { directory.remove() } else { directory.make_latest() };
     }
     Ok(outcome)
 }

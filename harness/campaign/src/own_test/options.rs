@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use labrys_config::{TestOptions, TestbedKind};
-use labrys_run::resolve::chosen;
+use labrys_run::resolve::{chosen, for_real_nodes};
 use labrys_seed::Seed;
 use serde_json::Value;
 
@@ -19,7 +19,7 @@ const DEBUGGING_TIME: Duration = Duration::from_secs(4 * 3_600);
 const MAX_NAME_CHARS: usize = 100;
 
 /// How the user wants all tests to be run.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Switches {
     /// `LABRYS_SIM`: whether in the simulator.
     pub is_simulated: bool,
@@ -27,6 +27,8 @@ pub struct Switches {
     pub seeds: u64,
     /// `LABRYS_SEED`: the first seed.
     pub seed: Option<u64>,
+    /// `LABRYS_DATE`: the simulated date. Many servers seed their random numbers with the time.
+    pub date: Option<String>,
 }
 
 impl Switches {
@@ -42,7 +44,8 @@ impl Switches {
             bail!("LABRYS_SEEDS is 0, which would test nothing. Use at least 1");
         }
         let is_simulated = number("LABRYS_SIM")?.is_some_and(|value| value != 0);
-        Ok(Switches { is_simulated, seeds, seed: number("LABRYS_SEED")? })
+        let date = std::env::var("LABRYS_DATE").ok().filter(|text| !text.is_empty());
+        Ok(Switches { is_simulated, seeds, seed: number("LABRYS_SEED")?, date })
     }
 }
 
@@ -55,6 +58,11 @@ pub(super) fn of(request: &TestRequest, switches: &Switches) -> Result<TestOptio
     }
     if request.is_debugged {
         given.time_limit = Some(DEBUGGING_TIME);
+    }
+    if switches.is_simulated {
+        given.date = switches.date.clone().or(given.date);
+    } else {
+        given = for_real_nodes(given);
     }
     given.name.get_or_insert_with(|| directory_name(&request.name));
     let mut command = request.command.clone();

@@ -81,21 +81,37 @@ fn findings(request: &TestRequest, run: &RunResult, has_failed: bool) -> Vec<Str
 }
 
 fn next_steps(request: &TestRequest, switches: &Switches, run: &RunResult) -> Vec<String> {
-    let Some(directory) = &run.run_directory else { return Vec::new() };
     // A runner starts its tests in another directory than the user's.
     let path = |path: &Path| shell::path(std::path::absolute(path).unwrap_or_default());
-    let words: Vec<String> = request.repeat.iter().map(|word| shell::word(word)).collect();
-    let simulated = if switches.is_simulated { "LABRYS_SIM=1 " } else { "" };
     let mut lines = Vec::new();
-    let page = directory.join("report").join("index.html");
-    if page.is_file() {
-        lines.push(format!("report  {}", path(&page)));
-    } else {
-        lines.push(format!("logs    {}", path(&directory.join("nodes"))));
+    if let Some(directory) = &run.run_directory {
+        let page = directory.join("report").join("index.html");
+        if page.is_file() {
+            lines.push(format!("report  {}", path(&page)));
+        } else {
+            lines.push(format!("logs    {}", path(&directory.join("nodes"))));
+        }
     }
-    lines.push(format!("repeat  {simulated}LABRYS_SEED={} {}", run.seed, words.join(" ")));
-    if switches.is_simulated && run.is(Validity::Invalid) {
+    // A mistake in the options has nothing to do with the seed.
+    if !run.is_usage_error {
+        lines.push(format!("repeat  {}", repeating_command(request, switches, run.seed)));
+    }
+    if let Some(directory) = &run.run_directory
+        && switches.is_simulated
+        && run.is(Validity::Invalid)
+    {
         lines.push(format!("inspect labrys inspect {}", path(directory)));
     }
     lines
+}
+
+fn repeating_command(request: &TestRequest, switches: &Switches, seed: u64) -> String {
+    let mut words = Vec::new();
+    if switches.is_simulated {
+        words.push("LABRYS_SIM=1".to_owned());
+    }
+    words.push(format!("LABRYS_SEED={seed}"));
+    words.extend(switches.date.iter().map(|date| format!("LABRYS_DATE={}", shell::word(date))));
+    words.extend(request.repeat.iter().map(|word| shell::word(word)));
+    words.join(" ")
 }

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result};
 use labrys_testbed::process::lock;
+use nix::sys::signal::{SigSet, Signal};
 use tempfile::TempDir;
 
 /// A socket whose client reads our standard input, and writes to our standard error.
@@ -59,6 +60,8 @@ impl Drop for Terminal {
 
 /// Copies our standard input to the current test, until it ends.
 fn pass_input(current: &Mutex<Option<UnixStream>>) {
+    // In a background job, reading the terminal then fails, instead of stopping the whole job.
+    let _ = SigSet::from(Signal::SIGTTIN).thread_block();
     let mut buffer = [0; 4096];
     loop {
         let length = io::stdin().read(&mut buffer).unwrap_or(0);

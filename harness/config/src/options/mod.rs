@@ -188,7 +188,7 @@ macro_rules! options {
                 if !nodes_was_given && !config.hosts.machines.is_empty() {
                     config.nodes = config.hosts.machines.len().saturating_sub(config.spare_nodes);
                 }
-                config.resolve_listed_commands();
+                config.complete_listed_faults();
                 if !consistency_was_given && config.workload == sessions::NAME {
                     config.consistency = Guarantee::default().to_string();
                 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use labrys_faults::plan::{FaultKind, FaultList, OwnKind, TimedFault};
 use labrys_faults::types::{Fault, Target};
 use labrys_host::NodeCommandName;
+use labrys_seed::Seed;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -54,6 +55,13 @@ struct Table {
     needs: Option<Vec<String>>,
     /// Whether default runs and `--nemesis all` include it. The default is true.
     by_default: Option<bool>,
+}
+
+impl OwnFault {
+    /// Returns the seed of the fault with this `id`, if no plan has drawn one.
+    pub fn seed(of_run: Seed, id: u64) -> u32 {
+        of_run.fork("own-faults").fork_index(id).0 as u32
+    }
 }
 
 impl TryFrom<toml::Value> for OwnFault {
@@ -159,14 +167,19 @@ impl TestConfig {
         })
     }
 
-    /// Turns each listed fault that has the name of a command into one that runs it.
-    pub(super) fn resolve_listed_commands(&mut self) {
-        for timed in &mut self.faults.0 {
-            if let Fault::Own { name, target, .. } = &timed.fault
-                && self.commands.0.contains_key(name)
-            {
+    /// Completes the listed faults that have only the name of one of the user's kinds.
+    pub(super) fn complete_listed_faults(&mut self) {
+        for (id, timed) in (1..).zip(&mut self.faults.0) {
+            let Fault::Own { name, target, seed } = &mut timed.fault else { continue };
+            if self.commands.0.contains_key(name) {
                 let command = NodeCommandName::Command(name.clone());
                 timed.fault = Fault::Application { target: target.clone(), command };
+            } else if let (Some(own), None) = (self.own_faults.0.get(name), &seed) {
+                if *target == Target::One {
+                    target.clone_from(&own.target);
+                }
+                // Its choices then stay the same when shrinking drops the faults before it.
+                *seed = Some(OwnFault::seed(self.seed, id));
             }
         }
     }

@@ -28,6 +28,10 @@ impl Session<'_> {
         if self.scope.within.is_some() && fault.family() == Family::Own {
             return Err(CallError::refused("a fault cannot begin another fault of your own"));
         }
+        let has_images = !self.control.cluster.system.description.images().is_empty();
+        if has_images && matches!(fault, Fault::Restart { data: RestartData::Stale, .. }) {
+            return Err(CallError::refused("stale data is not safe for an image. Wipe the node"));
+        }
         let Some(kind) = self.unprepared_kind(fault) else { return Ok(()) };
         let whose = if self.scope.within.is_some() { "the fault's" } else { "the test's" };
         Err(CallError::refused(format!(
@@ -88,6 +92,10 @@ impl Session<'_> {
 
     /// Heals what the scope has left: its faults, and the nodes that have exited as it asked.
     pub(super) fn close(self) -> anyhow::Result<()> {
+        if !lock(&self.scope.excuses).is_empty() {
+            // The excused nodes may need those that start now. The loop below reports an error.
+            let _ = self.end_and_wait(&self.own_fault_ids());
+        }
         for id in self.own_fault_ids() {
             self.driver.end(id)?;
         }

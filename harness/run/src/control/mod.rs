@@ -15,7 +15,7 @@ pub mod protocol;
 mod socket;
 mod wait;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -80,7 +80,22 @@ struct Scope {
     hit: Mutex<BTreeSet<String>>,
     /// The exits that it has asked for.
     excuses: Mutex<Vec<Excuse>>,
+    /// For a fault that a start has ended, the one that keeps its other nodes down.
+    successors: Mutex<BTreeMap<u64, u64>>,
+    /// The nodes whose version a start has switched before it failed. A retry must not undo that.
+    switched: Mutex<BTreeSet<String>>,
     finish: Mutex<Option<Finish>>,
+}
+
+impl Scope {
+    /// Returns the id of the fault that now stands for the one that was begun as `id`.
+    fn current(&self, mut id: u64) -> u64 {
+        let successors = lock(&self.successors);
+        while let Some(successor) = successors.get(&id) {
+            id = *successor;
+        }
+        id
+    }
 }
 
 /// Answers the calls of one scope.
@@ -114,7 +129,7 @@ impl Session<'_> {
             Call::Nodes => self.list_nodes().map(json),
             Call::Leaders => self.leaders().map(json),
             Call::Begin { fault } => self.begin(&fault).map(json),
-            Call::End { id } => self.end_and_wait(&[id]).map(json),
+            Call::End { id } => self.end_and_wait(&[self.scope.current(id)]).map(json),
             Call::Heal => self.end_and_wait(&self.own_fault_ids()).map(json),
             Call::Start(start) => self.start(&start).map(json),
             Call::Remove { nodes } => self.remove(&nodes).map(json),

@@ -79,8 +79,7 @@ impl Session<'_> {
             }
         }
         if start.other_version {
-            let target = Target::Named(start.nodes.clone());
-            self.begin(&Fault::Restart { target, data: RestartData::OtherVersion })?;
+            self.switch_version(&start.nodes)?;
         }
         self.release(&start.nodes)?;
         for (&node, name) in nodes.iter().zip(&start.nodes) {
@@ -100,7 +99,22 @@ impl Session<'_> {
                 NodeState::Down | NodeState::Running | NodeState::Paused => {}
             }
         }
-        if start.wait.unwrap_or(true) { self.await_start(&nodes) } else { Ok(()) }
+        if start.wait.unwrap_or(true) {
+            self.await_start(&nodes)?;
+        }
+        lock(&self.scope.switched).retain(|name| !start.nodes.contains(name));
+        Ok(())
+    }
+
+    fn switch_version(self, names: &[String]) -> Result<(), CallError> {
+        let mut pending = names.to_vec();
+        pending.retain(|name| !lock(&self.scope.switched).contains(name));
+        if !pending.is_empty() {
+            let target = Target::Named(pending.clone());
+            self.begin(&Fault::Restart { target, data: RestartData::OtherVersion })?;
+            lock(&self.scope.switched).extend(pending);
+        }
+        Ok(())
     }
 
     /// Returns how a node is to start, if `start` says.
@@ -110,6 +124,11 @@ impl Session<'_> {
         }
         self.check_is_ours("change how a node starts")?;
         let cluster = &self.control.cluster;
+        if cluster.has_image(node) && (start.command.is_some() || start.environment.is_some()) {
+            let problem = "a node from an image keeps its program and its variables. Give it only \
+                           other `arguments`";
+            return Err(CallError::refused(problem));
+        }
         let mut spec = cluster.described_spec(node);
         spec.is_absent = !cluster.is_present(node);
         if let Some(command) = &start.command {
@@ -141,7 +160,8 @@ impl Session<'_> {
                 continue;
             }
             if !others.is_empty() {
-                self.begin(&Fault::Kill { target: Target::Named(others) })?;
+                let successor = self.begin(&Fault::Kill { target: Target::Named(others) })?;
+                lock(&self.scope.successors).insert(id, successor.id);
             }
             self.driver.end(id)?;
         }
@@ -202,7 +222,7 @@ impl Session<'_> {
         let node = beside.map(|name| self.control.node(name)).transpose()?;
         if let Some(node) = node {
             self.check_is_ours("run a command beside a node")?;
-            self.excuse(node, Excused::Shutdown)?;
+            self.excuse(node, Excused::NextShutdown)?;
         }
         self.control.cluster.run_command(words, node, within).map_err(|error| match error {
             // The shell's codes for a program that is not executable, or missing.

@@ -136,6 +136,19 @@ impl OwnFaults {
         lock(&self.error).is_some() || self.is_abandoned()
     }
 
+    /// Returns a warning for each fault whose end was cut short, because the run was stopping.
+    pub fn left_behind(&self) -> Vec<String> {
+        let warning = |(name, fault): (&String, &Mutex<OwnFault>)| {
+            let error = shortened(lock(fault).not_ended.as_ref()?.lines().next()?);
+            Some(format!("the run stopped before your fault `{name}` could be ended: {error}"))
+        };
+        if self.is_stopping() {
+            self.faults.iter().filter_map(warning).collect()
+        } else {
+            Vec::new()
+        }
+    }
+
     /// Returns the error of a user's fault that keeps the run from having a verdict, if there is
     /// one. Call it after the faults have been healed.
     pub fn error(&self) -> Option<anyhow::Error> {
@@ -176,10 +189,11 @@ impl UserFaults for OwnFaults {
         }
         let scope = self.scope(id);
         let session = Session { control: &self.control, driver, scope: &scope };
-        let derived = || self.control.config.seed.fork("own-faults").fork_index(id).0 as u32;
+        let derived = || labrys_config::OwnFault::seed(self.control.config.seed, id);
         let request =
             Request::Begin { seed: seed.unwrap_or_else(derived), targets: targets.into() };
-        let was_alone = driver.is_alone(id);
+        // A fault that has ended a moment ago may still keep the cluster from cooperating.
+        let was_alone = !fault.has_ever_begun && driver.is_alone(id) && session.has_recovered();
         fault.active = Some(id);
         let response = self.ask(name, &mut fault, &request, session);
         let hit: Vec<String> = lock(&scope.hit).iter().cloned().collect();
@@ -192,11 +206,12 @@ impl UserFaults for OwnFaults {
                 let result = result.map_or("began".to_owned(), |text| shortened(&text));
                 Ok(OwnEffect { nodes: nodes.unwrap_or(hit), result, took_effect: true })
             }
-            Response::Declined { reason } => {
+            Response::Declined { reason } if hit.is_empty() => {
                 fault.active = None;
                 Ok(declined(&reason))
             }
-            Response::GaveUp { error } => {
+            // After its first step, a fault must be ended.
+            Response::GaveUp { error } | Response::Declined { reason: error } => {
                 let result = format!("gave up: {}", error.lines().next().unwrap_or_default());
                 if was_alone && driver.is_alone(id) {
                     fault.unexplained.get_or_insert(error);
@@ -226,17 +241,17 @@ impl UserFaults for OwnFaults {
             let mut fault = lock(fault);
             if fault.active == Some(id) {
                 match self.ask(name, &mut fault, &Request::End, session) {
-                    Response::Done { .. } | Response::Declined { .. } => {}
-                    // The user's own client fails in its own ways, so every error is retried.
-                    Response::GaveUp { error } | Response::Error { error }
-                        if fault.program.is_some() =>
-                    {
+                    Response::Done { .. } => {}
+                    Response::Declined { reason: error }
+                    | Response::GaveUp { error }
+                    | Response::Error { error } => {
+                        if fault.program.is_none() {
+                            return Err(self.fail(name, &error));
+                        }
+                        // The user's own client fails in its own ways, so every error is retried.
                         let summary = shortened(error.lines().next().unwrap_or_default());
                         fault.not_ended = Some(error);
                         bail!(summary);
-                    }
-                    Response::GaveUp { error } | Response::Error { error } => {
-                        return Err(self.fail(name, &error));
                     }
                 }
                 fault.active = None;

@@ -5,11 +5,16 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 
-use super::protocol::{Request, Response};
+use super::protocol::{CallError, Reply, Request, Response};
 use super::{Control, Session, lines};
+
+/// After this time, the calls of a beginning or an end fail. The interpreter waits only a minute
+/// longer, and could not say whose fault it was.
+const LONGEST_STEP: Duration = Duration::from_secs(300);
 
 /// A running program. It is killed when this is dropped.
 pub(super) struct FaultProgram {
@@ -54,6 +59,7 @@ impl FaultProgram {
     pub fn ask(&mut self, request: &Request, session: Session<'_>) -> Result<Response> {
         // If the program has gone, the next read says so.
         let _ = lines::write(&self.input, request);
+        let began = Instant::now();
         loop {
             let line = match lines::read(&mut self.output) {
                 Ok(Some(line)) => line,
@@ -69,7 +75,17 @@ impl FaultProgram {
                     anyhow!("it sent neither a call nor a response: {error}. See docs/control.md")
                 });
             }
-            let _ = lines::write(&self.input, &session.answer(line));
+            let is_too_late =
+                matches!(request, Request::Begin { .. }) && session.control.stop.is_requested();
+            let reply = if is_too_late {
+                Reply::Error(CallError::failed("the run is stopping"))
+            } else if began.elapsed() > LONGEST_STEP {
+                let limit_s = LONGEST_STEP.as_secs();
+                Reply::Error(CallError::timeout(format!("the fault has taken over {limit_s} s")))
+            } else {
+                session.answer(line)
+            };
+            let _ = lines::write(&self.input, &reply);
         }
     }
 }

@@ -70,6 +70,11 @@ impl Session<'_> {
         Ok(None)
     }
 
+    pub(super) fn has_recovered(self) -> bool {
+        let recovery = self.control.cluster.has_recovered(CHECK_TIMEOUT);
+        matches!(self.control.runtime.block_on(recovery), Ok(Ok(())))
+    }
+
     /// Looks until something is found. `what` completes "waited for".
     fn poll<T>(
         self,

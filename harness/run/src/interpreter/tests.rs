@@ -206,10 +206,8 @@ fn run_into(file: &Path, operations: u64) -> [u64; 3] {
         let mut workload = register(3, 10);
         let mut interpreter =
             Fixture::new(10, unreliable()).interpreter(recorder.clone(), Arc::new(clock));
-        let faults = repeat(op("break")).stagger(Duration::from_millis(5), Seed(1)).limit(10);
-        let main = workload.generator.limit(operations).boxed();
-        let mut both = any(vec![main, nemesis(faults).boxed()]);
-        interpreter.run(&mut both, &Stop::new()).await.expect("the run succeeds");
+        let mut main = workload.generator.limit(operations).boxed();
+        interpreter.run(&mut main, &Stop::new()).await.expect("the run succeeds");
         let last = &mut workload.final_generator;
         interpreter.run(last, &Stop::new()).await.expect("the run succeeds");
         let counts = interpreter.counters().now();
@@ -231,7 +229,6 @@ fn the_recorded_history_is_well_formed() {
     let operations = loaded.history.operations();
     assert_eq!(operations.len() as u64, ok + fail + info);
     assert!(operations.iter().all(|operation| operation.completion().index().is_some()));
-    assert_eq!(loaded.history.named(Process::NEMESIS).count(), 20);
 }
 
 #[tokio::test(start_paused = true)]

@@ -328,6 +328,11 @@ impl<'a> ActiveRun<'a> {
         Ok(Some(error))
     }
 
+    /// Returns a warning for each of the user's faults that an early stop has left unended.
+    pub fn own_faults_left_behind(&self) -> Vec<String> {
+        self.own_faults.left_behind()
+    }
+
     /// Undoes all active faults.
     pub fn heal(&self) -> Result<Readiness> {
         let Some(faults) = &self.faults else { return Ok(Ok(())) };

@@ -385,7 +385,7 @@ async fn record(
 
     test.enter(Phase::TearingDown);
     warnings.extend(active.stop_observing().await?);
-    if let Some(doubt) = cluster.doubt_of_power_cuts(&plan.schedule) {
+    if let Some(doubt) = cluster.doubt_of_power_cuts(&possible_faults(config, &plan.schedule)?) {
         active.record(doubt)?;
     }
     active.record_external_exits(deployment)?;
@@ -402,6 +402,7 @@ async fn record(
             &reason,
         ))?;
     }
+    warnings.extend(active.own_faults_left_behind());
     let own_error = active.record_error_of_own_fault()?;
     active.close().await?;
 

@@ -16,8 +16,7 @@ use labrys_config::{
 use labrys_seed::Seed;
 use labrys_simulator::places::real_path;
 
-pub use self::sources::chosen;
-pub(crate) use self::sources::for_real_nodes;
+pub use self::sources::{chosen, for_real_nodes};
 use crate::faults::without_unplanned_faults;
 
 /// Resolves the [`chosen`] `options` into a complete configuration and its system. What they leave

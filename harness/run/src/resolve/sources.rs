@@ -62,7 +62,7 @@ pub fn chosen(
 }
 
 /// Returns `options` without those that only the simulator applies.
-pub(crate) fn for_real_nodes(options: TestOptions) -> TestOptions {
+pub fn for_real_nodes(options: TestOptions) -> TestOptions {
     TestOptions { date: None, link_latency: None, sync_latency: None, ..options }
 }
 

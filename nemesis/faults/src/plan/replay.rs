@@ -335,7 +335,7 @@ drift-percent = -50
     fn only_faults_that_were_injected_are_replayed_from_a_record() {
         let injected = |applied_at_ms| InjectedFault {
             id: 3,
-            planned: None,
+            planned: Some(Scheduled::at(900, 1, Fault::Kill { target: Target::One })),
             due_ms: None,
             resolved: Fault::Kill { target: vec!["n1".to_owned()] },
             applied_at_ms,
@@ -344,7 +344,9 @@ drift-percent = -50
             evidence: Evidence::default(),
             errors: Vec::new(),
         };
-        let replayed = FaultList::from_record(vec![injected(None), injected(Some(900))]);
+        // The program that has begun this one will begin it again.
+        let unplanned = InjectedFault { planned: None, ..injected(Some(800)) };
+        let replayed = FaultList::from_record(vec![injected(None), unplanned, injected(Some(900))]);
         assert_eq!(replayed.0, list().0[..1]);
     }
 

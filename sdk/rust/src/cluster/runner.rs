@@ -92,7 +92,8 @@ impl Test {
     /// this test again. The code after this call does not see what `body` assigns to variables.
     ///
     /// # Panics
-    /// If `body` fails, Labrys finds a violation, or the cluster cannot be started.
+    /// If `body` fails, Labrys finds a violation, or the cluster cannot be started. So give
+    /// `#[should_panic]` the `expected` message.
     #[track_caller]
     pub fn run(self, body: impl FnOnce(&Cluster) -> Result<(), Failure>) {
         let thread = thread::current();

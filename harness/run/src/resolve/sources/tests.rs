@@ -14,6 +14,8 @@ const SYSTEM: &str = "port = 1\nstart = ['labrys-store']\nclient = ['client']\n\
 
 const PAUSE: &str = "[{ at-ms = 1, duration-ms = 1, kind = 'pause', target = 'one' }]";
 const KILL: &str = "[{ at-ms = 1, duration-ms = 1, kind = 'kill', target = 'one' }]";
+const OWN_A: &str = "{ a = 'a.py' }";
+const OWN_B: &str = "{ b = 'b.py' }";
 
 /// Each option with two values, and the campaign in which they make sense.
 const SAMPLES: &[(&str, [&str; 2], &str)] = &[
@@ -63,6 +65,10 @@ const SAMPLES: &[(&str, [&str; 2], &str)] = &[
     ("defect", ["['follower-read']", "['local-leader-read']"], ""),
     ("hosts", ["{ hosts = { n1 = 'a' } }", "{ hosts = { n1 = 'b' } }"], "testbed = 'ssh'"),
     ("faults", [PAUSE, KILL], ""),
+    ("own-faults", [OWN_A, OWN_B], ""),
+    ("own-test", ["'a'", "'b'"], "command = ['a', 'b']"),
+    ("needs", ["['pause']", "['kill']"], ""),
+    ("spare-nodes", ["1", "2"], ""),
     ("commands", ["{ a = ['a'] }", "{ b = ['b'] }"], ""),
 ];
 

@@ -145,13 +145,17 @@ pub fn completed(mut variables: Variables, system: &System) -> Vec<(String, Stri
     variables.into_iter().collect()
 }
 
+/// These choose the runs of a user's test. A run must be the same however it was chosen.
+const SWITCHES: [&str; 4] = ["LABRYS_SIM", "LABRYS_SEED", "LABRYS_SEEDS", "LABRYS_DATE"];
+
 /// Returns the variables that every node gets from the user, with the paths that they have inside.
 /// The sandbox has its own account and locale.
 pub fn inherited(here: &Path) -> Variables {
     let mut variables = environment::of_local_node(&[]);
     variables.retain(|name, _| {
         let name = name.as_str();
-        !ACCOUNT.contains(&name) && !LOCALE.contains(&name) && !name.ends_with("_BINARY")
+        let is_replaced = ACCOUNT.contains(&name) || LOCALE.contains(&name);
+        !is_replaced && !SWITCHES.contains(&name) && !name.ends_with("_BINARY")
     });
     for (_, value) in variables.iter_mut().filter(|(name, _)| PATHS.contains(&name.as_str())) {
         let paths = value

@@ -43,6 +43,10 @@ impl Cluster {
         nodes.into_iter().filter(|node| self.is_present(*node)).collect()
     }
 
+    pub(crate) fn has_image(&self, node: usize) -> bool {
+        self.members[node].description.image.is_some()
+    }
+
     /// Returns how the description starts a node.
     pub(crate) fn described_spec(&self, node: usize) -> DaemonSpec {
         self.processes.nodes[node].spec.clone()

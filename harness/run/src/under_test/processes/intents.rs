@@ -17,6 +17,8 @@ pub enum Excused {
     /// Those that a command can ask for: with the code 0, or by a signal that only another process
     /// sends.
     Shutdown,
+    /// The next one, if it is such a shutdown. It may come long after the command has returned.
+    NextShutdown,
     /// All.
     AnyExit,
 }
@@ -45,8 +47,8 @@ struct Period {
     node: usize,
     excused: Excused,
     first_exit: usize,
-    /// `None` while it lasts.
-    end_exit: Option<usize>,
+    /// The first exit after it.
+    end_exit: usize,
 }
 
 #[derive(Default)]
@@ -75,7 +77,8 @@ impl Processes {
     pub fn excuse(&self, node: usize, excused: Excused) -> Result<Excuse> {
         let first_exit = self.settled_exits(node)?.len();
         let mut periods = lock(&self.intents.periods);
-        periods.push(Period { node, excused, first_exit, end_exit: None });
+        let end_exit = if excused == Excused::NextShutdown { first_exit + 1 } else { usize::MAX };
+        periods.push(Period { node, excused, first_exit, end_exit });
         Ok(Excuse { node, number: periods.len() - 1 })
     }
 
@@ -83,7 +86,7 @@ impl Processes {
     pub fn end_excuse(&self, Excuse { node, number }: Excuse) -> Result<bool> {
         let exits = self.settled_exits(node)?;
         let period = &mut lock(&self.intents.periods)[number];
-        period.end_exit.get_or_insert(exits.len());
+        period.end_exit = period.end_exit.min(exits.len());
         Ok(exits.last().is_some_and(|exit| period.covers(exits.len() - 1, exit)))
     }
 
@@ -117,8 +120,6 @@ impl Processes {
 
 impl Period {
     fn covers(&self, position: usize, exit: &DaemonExit) -> bool {
-        let is_during =
-            position >= self.first_exit && self.end_exit.is_none_or(|end_exit| position < end_exit);
-        is_during && self.excused.covers(exit)
+        (self.first_exit..self.end_exit).contains(&position) && self.excused.covers(exit)
     }
 }
