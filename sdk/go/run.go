@@ -16,6 +16,7 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"time"
 )
 
 // Setting is a key of the test's campaign.
@@ -25,7 +26,12 @@ type Setting struct {
 }
 
 // Set sets any key of a campaign, such as "workload", "nemesis", "needs" or "spare-nodes".
-func Set(key string, value any) Setting { return Setting{key, value} }
+func Set(key string, value any) Setting {
+	if duration, isDuration := value.(time.Duration); isDuration {
+		value = fmt.Sprint(duration.Milliseconds(), "ms")
+	}
+	return Setting{key, value}
+}
 
 // Nodes sets the number of nodes.
 func Nodes(count int) Setting { return Set("nodes", count) }

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
+use labrys_checker::observer::{CommandPhase, Observation, observations};
 use labrys_config::error::usage;
 use labrys_config::run_directory::RunDirectory;
 use labrys_reports::cause::Cause;
@@ -82,10 +83,15 @@ fn time_of(place: Option<Place>, run: &RunDirectory) -> Result<Duration> {
             // If the cause links to another run's report, its times refer to that run.
             let moment =
                 cause.filter(|cause| cause.report.is_none()).and_then(|cause| cause.moment());
-            let Some([_, (time_ns, _)]) = moment else {
-                bail!("say where to stop, e.g. with --at 3.2s")
+            let end_of_test = || {
+                let is_end = |observation: &Observation| {
+                    matches!(observation, Observation::Command { phase: CommandPhase::OwnTest, .. })
+                };
+                let end = observations(&history).find(|(_, observation)| is_end(observation));
+                end.map(|(event, _)| event.time_ns)
             };
-            time_ns
+            let time_ns = moment.map(|[_, (time_ns, _)]| time_ns).or_else(end_of_test);
+            time_ns.context("say where to stop, e.g. with --at 3.2s")?
         }
     };
     let end_ns = history.events().last().map_or(0, |event| event.time_ns);

@@ -79,7 +79,8 @@ pub(crate) fn properties(facts: &Facts<'_>) -> Markup {
     } else {
         format!("{}, {}", run.nodes.len(), run.testbed)
     };
-    let faults = if run.faults.is_empty() && is_run { "none".to_owned() } else { faults(facts) };
+    let has_no_faults = is_run && run.faults.is_empty() && facts.faults.is_empty();
+    let faults = if has_no_faults { "none".to_owned() } else { faults(facts) };
     let checks = &facts.inputs.verdict.checks;
     let levels = checks.iter().filter_map(|check| Some(check.levels.as_ref()?.requested.as_str()));
     let properties = [
@@ -104,7 +105,9 @@ pub(crate) fn properties(facts: &Facts<'_>) -> Markup {
 /// Names the requested kinds of faults. If those are too many, names the faults that were active,
 /// at the violation if there is one, and counts the rest.
 fn faults(facts: &Facts<'_>) -> String {
-    let requested = &facts.inputs.run.faults;
+    let run = facts.inputs.run;
+    // A test begins its faults without requesting them.
+    let requested = if run.faults.is_empty() { &facts.fault_kinds } else { &run.faults };
     if requested.len() <= KINDS_NAMED {
         return requested.join(", ");
     }

@@ -182,6 +182,7 @@ class Cluster:
         greeting = self._call("hello", protocol=PROTOCOL)
         self._test: str = greeting["test"]
         self._timeout: float = greeting["timeout_ms"] / 1000
+        self._time_limit: float = greeting["time_limit_ms"] / 1000
         self._all = {facts["name"]: Node(self, facts) for facts in self._call("nodes")}
         self.seed: int = greeting["seed"]
         """A seed for the random choices of a test."""

@@ -7,6 +7,7 @@ to the outer one, which shows them as if it had run the test itself.
 from __future__ import annotations
 
 import contextlib
+import faulthandler
 import json
 import os
 import pickle
@@ -23,6 +24,9 @@ from .cluster import PROTOCOL, Cluster
 SOCKET = os.environ.get("LABRYS_CONTROL")
 """Set only in the inner pytest."""
 
+_STDERR = pytest.StashKey[int]()
+"""The inner pytest's standard error, which no capture redirects."""
+
 _parsers: list[pytest.Parser] = []
 """The last one knows the defaults of this session's options."""
 
@@ -32,7 +36,7 @@ _OUTER_OPTIONS = frozenset(
     """file_or_dir keyword markexpr deselect ignore ignore_glob maxfail lf failedfirst newfirst stepwise stepwise_skip cacheclear
     verbose quiet color reportchars no_header no_summary durations xmlpath junitprefix capture plugins inifilename rootdir basetemp
     log_file numprocesses maxprocesses dist distload tx loadgroup cov_source cov_report reruns timeout htmlpath report_log
-    labrys_sim labrys_seed labrys_seeds labrys_options""".split()  # noqa: SIM905
+    labrys_sim labrys_seed labrys_seeds labrys_options override_ini""".split()  # noqa: SIM905
 )
 
 
@@ -42,17 +46,20 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption("--labrys-seeds", metavar="N", help="run each test with N seeds, as LABRYS_SEEDS does")
     group.addoption("--labrys-seed", metavar="SEED", help="the seed, or the first of several, as LABRYS_SEED is")
     group.addoption("--labrys-options", help="internal: the options of the outer pytest")
+    group.addoption("--labrys-directory", help="internal: the working directory of the outer pytest")
     _parsers.append(parser)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_cmdline_main(config: pytest.Config) -> None:
     if config.option.labrys_options:
-        vars(config.option).update(pickle.loads(config.option.labrys_options.encode("latin-1")))
+        options = pickle.loads(config.option.labrys_options.encode("latin-1"))
+        vars(config.option).update(options)
+        vars(config.known_args_namespace).update(options)  # `-W` is read from there.
     if SOCKET:
         # `addopts` may ask for these too.
         defaults = vars(_parsers[-1].parse_known_args([]))
-        for name in _OUTER_OPTIONS & set(defaults) - {"file_or_dir", "capture", "plugins", "verbose", "no_header", "no_summary"}:
+        for name in _OUTER_OPTIONS & set(defaults) - {"file_or_dir", "capture", "plugins", "verbose", "no_header", "no_summary", "override_ini"}:
             setattr(config.option, name, defaults[name])
         config.option.verbose = -2
         del config.args[:-1]
@@ -77,7 +84,10 @@ def cluster(request: pytest.FixtureRequest) -> Cluster:
     """The cluster of a test that has the mark `labrys`."""
     if not SOCKET:
         pytest.fail('the fixture `cluster` needs a system. Add @pytest.mark.labrys(system="...") to the test', pytrace=False)
-    return Cluster(_exchange)
+    cluster = Cluster(_exchange)
+    # Shows where a test hangs, before Labrys kills it.
+    faulthandler.dump_traceback_later(cluster._time_limit * 0.7, file=request.config.stash[_STDERR])
+    return cluster
 
 
 class _Inner:
@@ -107,6 +117,16 @@ class _Inner:
 
     def pytest_sessionstart(self, session: pytest.Session) -> None:
         self._config = session.config
+        session.config.stash[_STDERR] = os.dup(2)
+
+    def pytest_collection_finish(self) -> None:
+        os.chdir(self._config.option.labrys_directory or ".")
+
+    def pytest_keyboard_interrupt(self, excinfo: pytest.ExceptionInfo[BaseException]) -> None:
+        # `pytest.exit`, or `q` in the debugger.
+        reason = str(getattr(excinfo.value, "msg", "interrupted"))
+        _exchange({"call": "finish", "failure": {"error": "Exit", "message": reason}, "report": reason})
+        self._reports.clear()
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_report_teststatus(self, report: pytest.TestReport) -> tuple[str, str, str]:
@@ -155,6 +175,8 @@ def _reports_of(item: pytest.Item) -> list[pytest.TestReport]:
         result = _run(item)
     except (Error, TypeError, pytest.fail.Exception) as error:
         return without_test("failed", str(error))
+    if isinstance(result["report"], str):
+        pytest.exit(result["report"])
     config = item.config
     reports = [config.hook.pytest_report_from_serializable(config=config, data=data) for data in result["report"] or []]
     if not reports:
@@ -233,6 +255,10 @@ def _inner_command(config: pytest.Config, test: str, capture: str) -> list[str]:
     command += ["-o", "cache_dir=/dev/shm/pytest-cache", "-o", "console_output_style=classic", f"--capture={capture}"]
     if hasattr(config.option, "no_cov"):  # One test would miss the threshold of pytest-cov.
         command.append("--no-cov")
+    command += [word for override in config.option.override_ini or [] for word in ("-o", override)]
+    directory = os.path.relpath(config.invocation_params.dir, config.rootpath)
+    if not directory.startswith(os.pardir):  # The simulator has only the files below the root.
+        command.append(f"--labrys-directory={directory}")
     if config.inipath:
         command += ["-c", os.path.relpath(config.inipath, config.rootpath)]
     command += [word for plugin in config.option.plugins if plugin != __name__ for word in ("-p", plugin)]

@@ -28,7 +28,7 @@ pub struct Arguments {
     #[arg(value_name = "RUN_DIR")]
     run: PathBuf,
     /// Where to stop: a time of the history, or the number of an operation or another event
-    /// [default: the moment that `labrys shrink` has found]
+    /// [default: the moment that `labrys shrink` has found, or the end of a cluster test]
     #[arg(long, value_name = "DURATION|#N", value_parser = place)]
     at: Option<Place>,
     /// What to run there, in the run's directory [default: your shell]

@@ -153,7 +153,8 @@ pub fn report(
     if json {
         print_json(&RunSummary::of(&run, directory))?;
     }
-    if run.verdict.validity == Validity::Invalid {
+    // The advice below is for faults that Labrys chooses.
+    if run.verdict.validity == Validity::Invalid && !config.has_own_test() {
         let is_of_test = |violation: &Violation| {
             matches!(violation.id.anomaly, Some(Anomaly::FailedTest | Anomaly::FailedCommand))
         };

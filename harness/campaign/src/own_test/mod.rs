@@ -86,6 +86,8 @@ pub fn run(tester: &Tester, request: &TestRequest, switches: &Switches) -> Resul
     }
     if let Some(directory) = directory_of(&shown) {
         let _ = if outcome.passed { directory.remove() } else { directory.make_latest() };
+        // That of all this test's runs, if it is empty now.
+        let _ = directory.path().parent().map(std::fs::remove_dir);
     }
     Ok(outcome)
 }

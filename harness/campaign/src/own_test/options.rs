@@ -43,7 +43,11 @@ impl Switches {
         if seeds == 0 {
             bail!("LABRYS_SEEDS is 0, which would test nothing. Use at least 1");
         }
-        let is_simulated = number("LABRYS_SIM")?.is_some_and(|value| value != 0);
+        let is_simulated = match std::env::var("LABRYS_SIM").unwrap_or_default().as_str() {
+            "" | "0" => false,
+            "1" => true,
+            other => bail!("LABRYS_SIM is `{other}`. Use 1 or 0"),
+        };
         let date = std::env::var("LABRYS_DATE").ok().filter(|text| !text.is_empty());
         Ok(Switches { is_simulated, seeds, seed: number("LABRYS_SEED")?, date })
     }

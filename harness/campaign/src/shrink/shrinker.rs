@@ -147,6 +147,12 @@ impl<'a> Shrinker<'a> {
         repeats: u64,
         prefers_simulator: bool,
     ) -> anyhow::Result<Option<Reproduced>> {
+        if config.has_own_test() && config.faults.0.is_empty() && config.fault_kinds()?.is_empty() {
+            return Err(labrys_config::error::usage(anyhow::anyhow!(
+                "this test makes all its faults itself, so Labrys can remove none. Shorten it by \
+                 hand, or look at its end with `labrys inspect`"
+            )));
+        }
         let mut best = config.clone();
         let mut before = None;
         let mut told = None;
@@ -640,6 +646,8 @@ fn suspects(id: &ViolationId, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<
         let fault = schedule
             .iter()
             .find(|fault| Some(fault.id) == applied.id && applied.began_ns <= shown_ns)?;
+        // A continuation cannot drop what a user's program begins.
+        fault.planned.as_ref()?;
         let from_ns = applied.began_ns;
         let to_ns = applied.undo_ns.unwrap_or(end_ns);
         Some((

@@ -164,7 +164,8 @@ fn find_unversioned(name: &str) -> Result<System, ConfigError> {
         return system(name, Description::parse(text, &path)?, PathBuf::from("."), files);
     }
     let given = Path::new(name);
-    if !given.exists() {
+    // For a path, the error of reading it says more than a list of names.
+    if !given.exists() && !name.contains('/') {
         return Err(unknown(name));
     }
     let path = if given.is_dir() { given.join(DESCRIPTION) } else { given.to_owned() };

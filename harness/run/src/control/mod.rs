@@ -156,6 +156,7 @@ impl Session<'_> {
             test: config.own_test.clone(),
             seed: config.seed.fork("own-test").0 as u32,
             timeout_ms: milliseconds(config.recovery_timeout()),
+            time_limit_ms: milliseconds(config.time_limit),
         })
     }
 }

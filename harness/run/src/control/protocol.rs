@@ -212,6 +212,8 @@ pub struct Greeting {
     pub seed: u32,
     /// The default deadline of a wait.
     pub timeout_ms: u64,
+    /// The time after which a test is killed, counted from its start.
+    pub time_limit_ms: u64,
 }
 
 /// A node of the cluster.
