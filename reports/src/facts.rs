@@ -87,6 +87,11 @@ pub(crate) struct KeyFacts {
 }
 
 impl<'a> Facts<'a> {
+    /// Returns the faults without the parts of a user's own, which counts once.
+    pub fn whole_faults(&self) -> Vec<Fault> {
+        self.faults.iter().filter(|fault| fault.within.is_none()).cloned().collect()
+    }
+
     pub fn of(inputs: Inputs<'a>) -> Facts<'a> {
         let history = inputs.history;
         let operations = history.operations();

@@ -480,9 +480,7 @@ fn tested(out: &mut String, facts: &Facts<'_>) {
     out.push_str(&scope::line("excused", &crate::coverage::excused_errors(facts)));
     out.push_str(&scope::line("late", &crate::coverage::late_passes(facts)));
     out.push_str(&scope::line("simulator", crate::coverage::not_simulated(facts).as_slice()));
-    // A fault of the user's own counts once, however many parts it has.
-    let faults: Vec<_> =
-        facts.faults.iter().filter(|fault| fault.within.is_none()).cloned().collect();
+    let faults = facts.whole_faults();
     if !faults.is_empty() {
         let of_kind = |kind: &String| {
             let count = faults.iter().filter(|fault| fault.kind() == kind).count();

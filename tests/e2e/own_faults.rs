@@ -212,6 +212,8 @@ fn an_error_in_a_fault_is_neither_a_violation_nor_a_pass() {
     finished.expect_code(USAGE).expect_words(&["could not be ended", "ZeroDivisionError"]);
     let (_project, finished) = with_body("n1.power_cut()", "");
     finished.expect_code(USAGE).expect_words(&["Add \"power-cut\" to the fault's `needs`"]);
+    let (_project, finished) = with_body("n1.restart(arguments=['--wrong'])", "");
+    finished.expect_code(USAGE).expect_words(&["gave up in each turn", "n1 has exited"]);
     let (_project, finished) = with_body("raise labrys.Decline('not today')", "");
     finished.expect_code(UNKNOWN);
 }
@@ -242,6 +244,23 @@ return 'turn two'";
     assert!(begun[0].contains("declined: too early") && begun[1].contains("turn two"), "{begun:?}");
     let failed_ends = of("undo mine").into_iter().filter(|event| event.contains("AssertionError"));
     assert_eq!(failed_ends.count(), 2, "{steps:?}");
+}
+
+#[requires("python3")]
+#[test]
+fn a_listed_fault_has_its_own_target_and_a_handle_outlives_the_start_of_one_node() {
+    let function = "def mine(cluster, random):
+  assert cluster.targets == [cluster['n2'], cluster['n3']]
+  with cluster.kill(cluster.targets):
+    cluster['n2'].start()
+    assert cluster['n3'].state == 'down'
+  assert cluster['n3'].state == 'running'";
+    let campaign = "own-faults.mine = { file = 'f.py', target = 'n2 + n3' }
+faults = [{ at-ms = 0, duration-ms = 100, kind = 'mine' }]";
+    let system = "start = ['sleep', '999']\nready = ['true']";
+    let project = project(&[("system.toml", system), ("f.py", function), ("c.toml", campaign)]);
+    run(project.path(), "sim c.toml --system . --nodes 3 --workload none --time-limit 2s --seed 1")
+        .expect_code(0);
 }
 
 #[test]

@@ -88,7 +88,7 @@ impl Hasher for Recorder {
     }
 
     numbers!(write_u16: u16, write_u32: u32, write_u64: u64, write_u128: u128);
-    numbers!(write_i8: i8, write_i16: i16, write_i32: i32, write_i64: i64);
+    // By default, a signed integer is written as its unsigned bits, like an element of a slice.
 }
 
 #[cfg(test)]

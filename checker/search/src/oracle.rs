@@ -7,6 +7,7 @@ use rustc_hash::FxHashMap;
 use crate::budget::{Exhausted, Meter, Pace};
 use crate::compiled::{CallId, Compiled, REFUSED, StateId};
 use crate::machine::Machine;
+use crate::mention::Mention;
 use crate::problem::Problem;
 
 /// The initial state.
@@ -147,6 +148,11 @@ impl<'p> Oracle<'p> {
     /// Fails if the answers and `more_bytes` do not fit into memory. For work that is not paused.
     pub fn check_memory(&self, more_bytes: usize) -> Result<(), Exhausted> {
         self.meter.check_memory(self.bytes() + more_bytes)
+    }
+
+    /// Returns all that `call` mentions.
+    pub fn mentions(&self, call: CallId) -> Vec<Mention> {
+        self.model.mentions(&self.problem.calls.calls[call as usize])
     }
 
     /// Returns the work so far, which is at least the number of the model's steps.

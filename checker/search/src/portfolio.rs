@@ -66,6 +66,9 @@ const WELL_KNOWN: Shares = Shares {
     bonus: UNIT,
 };
 
+/// How many passes over an order are spent on a declaration that no verdict needs.
+const BREACH_PASSES: u64 = 32;
+
 /// Decides `problem` within the budget and the turn.
 pub fn solve(
     model: &dyn Machine,
@@ -105,7 +108,9 @@ pub fn solve(
             Independence::Declared,
             None,
         ) if !model.is_fragile() => {
-            let breach = find_breach(model, problem, path, meter).ok().flatten();
+            // The verdict does not rest on the declaration, so its test must not take long.
+            let effort = BREACH_PASSES * path.len() as u64 + HEAD_START.1;
+            let breach = find_breach(model, problem, path, meter, effort).ok().flatten();
             Solved { finding: breach.map(Finding::Breach), ..solved }
         }
         _ => solved,
@@ -345,8 +350,14 @@ impl<'p> Rivals<'p> {
             }
             let path = self.lanes[lane].search.as_ref()?.longest()?;
             let is_declared = model.independence() == Independence::Declared;
+            if self.furthest > bound {
+                // A legal order gets past the place where these operations are stuck.
+                self.finding = is_declared.then_some(Finding::Breach(operations));
+                return is_declared.then_some(Found::GivenUp(Exhausted::Decided));
+            }
+            let breach = find_breach(model, problem, &path, meter, u64::MAX).ok()?;
             // Operations prove nothing, and are not even suspects, unless the model passes the test.
-            self.finding = match (find_breach(model, problem, &path, meter).ok()?, is_declared) {
+            self.finding = match (breach, is_declared) {
                 (Some(breach), true) => Some(Finding::Breach(breach)),
                 (Some(_), false) => None,
                 (None, true) => Some(Finding::Proof(operations)),

@@ -151,9 +151,9 @@ pub(crate) fn overview(facts: &Facts<'_>) -> Markup {
                 &format!("{} ok, {} fail, {} info", count(ok), count(fail), count(info)),
             ))
             (tile(
-                &count(facts.faults.len()),
+                &count(facts.whole_faults().len()),
                 "faults",
-                &effects(&facts.faults).unwrap_or_default(),
+                &effects(&facts.whole_faults()).unwrap_or_default(),
             ))
             @if let Some(last) = facts.nodes.successors(&facts.leaders).last() {
                 (tile(

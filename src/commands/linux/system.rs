@@ -192,10 +192,12 @@ fn show(system: &System) -> Outcome {
              directory)"
         );
     }
+    let own = description.own_faults.0.iter().filter(|(_, fault)| fault.by_default);
     let families: Vec<&str> = swarm::tables::UNIVERSAL_FAMILIES
         .iter()
         .chain(&description.faults)
         .map(|family| family.name())
+        .chain(own.map(|(name, _)| name.as_str()))
         .collect();
     println!("faults in default runs: {} (see docs/faults.md)", families.join(", "));
     for group in description.groups(&description.node_names(0)) {

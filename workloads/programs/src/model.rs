@@ -92,18 +92,20 @@ fn check_until_stopped(
         check_with(model, operations, context).map_err(|error| Failure::from(error.to_string()))
     };
     let mut verdict = run(&model)?;
-    while model.has_died_speculating.load(Ordering::Relaxed) {
-        let deaths = model.deaths + 1;
-        model = ProgramModel { deaths, ..ProgramModel::new(program, operations, context.budget)? };
-        verdict = run(&model)?;
-    }
-    if model.has_branched.load(Ordering::Relaxed)
-        && model.calls.iter().any(|call| call.is_read_only)
-    {
-        // The model turned out to be nondeterministic, so the search's states are sets of model
-        // states. A read leaves each model state unchanged, but can rule some out and so shrink the
-        // set. Search again, without treating any call as read-only.
-        model.calls.iter_mut().for_each(|call| call.is_read_only = false);
+    loop {
+        let has_branched = model.has_branched.load(Ordering::Relaxed);
+        if model.has_died_speculating.load(Ordering::Relaxed) {
+            let deaths = model.deaths + 1;
+            model =
+                ProgramModel { deaths, ..ProgramModel::new(program, operations, context.budget)? };
+        } else if has_branched && model.calls.iter().any(|call| call.is_read_only) {
+            // The model turned out to be nondeterministic, so the search's states are sets of model
+            // states. A read leaves each model state unchanged, but can rule some out and so shrink
+            // the set. Search again, without treating any call as read-only.
+            model.calls.iter_mut().for_each(|call| call.is_read_only = false);
+        } else {
+            break;
+        }
         verdict = run(&model)?;
     }
     if program.hello.recheck != Some(false) {

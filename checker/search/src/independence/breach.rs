@@ -21,12 +21,13 @@ const WIDTHS: [usize; 3] = [1, 2, 5];
 const STATES_LIMIT: usize = 64;
 
 /// Returns the positions of what remains of `path` without some values, up to an operation that the
-/// model then refuses.
+/// model then refuses. Stops sampling after `effort` units of work.
 pub(crate) fn find_breach(
     model: &dyn Machine,
     problem: &Problem,
     path: &[Taken],
     meter: &Meter<'_>,
+    effort: u64,
 ) -> Result<Option<Vec<u32>>, Exhausted> {
     let timeline = Timeline::whole(problem);
     let mut oracle = Oracle::new(model, problem, meter);
@@ -41,7 +42,11 @@ pub(crate) fn find_breach(
     for first in spread.chain(order.len().saturating_sub(LAST_SAMPLES)..order.len()) {
         samples.extend(WIDTHS.map(|width| &order[first..order.len().min(first + width)]));
     }
+    let until = projections.oracle.work().saturating_add(effort);
     for sample in samples {
+        if projections.oracle.work() > until {
+            break;
+        }
         let kept = sample.iter().flat_map(|op| projections.values_of(op.call)).collect();
         // Most projections are legal as they are, which is much cheaper to find out.
         if projections.refused(&order, &kept, false)?.is_some()
@@ -65,11 +70,21 @@ impl Projections<'_, '_> {
         let mut states: Vec<StateId> = vec![INITIAL];
         let mut remaining = Vec::new();
         self.oracle.spend(order.len())?;
+        let mut texts = Vec::new();
+        if is_lenient {
+            let stays = |op: &Op| {
+                matches!(self.relation(op.call, kept), Relation::Inside | Relation::Blank)
+            };
+            texts = self.whole_texts(&order.iter().copied().filter(stays).collect::<Vec<_>>());
+        }
         for op in order {
+            let is_source = self.values.is_source(op.call);
             let is_optional = match self.relation(op.call, kept) {
                 Relation::Inside => false,
                 Relation::Blank => op.is_optional(),
                 Relation::Across if is_lenient => true,
+                Relation::Outside if is_lenient && !is_source && op.is_optional() => true,
+                Relation::Outside if is_lenient && is_source && self.is_quoted(op, &texts) => true,
                 Relation::Across | Relation::Outside => continue,
             };
             let steps: Vec<_> = states.iter().map(|&state| (state, op.call)).collect();

@@ -10,12 +10,13 @@
 //! no linearization. That includes a dequeue that timed out, whatever it took.
 //!
 //! Only the rare values of sources count ([`crate::values`]). A call that mentions none is blank,
-//! which only admits more orders. Three precautions cover what a user may understand differently by
+//! which only admits more orders. Four precautions cover what a user may understand differently by
 //! "mention", and each only admits more orders too:
 //!
 //! - A change with values both in K and outside it stays, as an optional one.
 //! - So does a source whose text occurs anywhere in a text of the others.
-//! - There is no proof if any one source that was left out would make the rest legal.
+//! - An operation of unknown outcome that is no source counts as blank.
+//! - There is no proof if one of the sources from the same period would make the rest legal.
 //!
 //! `breach` tests the declaration itself.
 
@@ -177,8 +178,15 @@ impl<'a, 'p> Projections<'a, 'p> {
         let (mut free, mut seen) = (Vec::new(), FxHashSet::default());
         self.oracle.spend(self.ops.len() / 4)?;
         for (id, &op) in self.ops.iter().enumerate() {
+            // Nobody knows what it has returned, whatever else it mentions.
+            let is_unknown = op.is_optional() && !self.values.is_source(op.call);
             match self.relation(op.call, kept) {
                 Relation::Inside => inside.push(op),
+                Relation::Across | Relation::Outside if is_unknown => {
+                    if seen.insert(op.call) {
+                        free.push(Free { call: op.call, start: op.start });
+                    }
+                }
                 Relation::Blank if id == suspect => inside.push(op),
                 Relation::Across if self.values.is_source(op.call) => across.push(optional(op)),
                 Relation::Across if !self.oracle.was_seen_to_change(op.call) => {}
@@ -192,10 +200,9 @@ impl<'a, 'p> Projections<'a, 'p> {
         let Outcome::Stuck(_) = self.search(&inside, &[], &[], effort)? else {
             return Ok(None);
         };
-        let texts = self.texts(&inside);
-        let is_quoted =
-            |op: &Op| self.texts(&[*op]).iter().any(|text| is_part_of_any(text, &texts));
-        across.extend(outside.iter().copied().filter(is_quoted).map(optional));
+        let texts = self.whole_texts(&inside);
+        let quoted = outside.iter().filter(|op| self.is_quoted(op, &texts));
+        across.extend(quoted.copied().map(optional));
         let Outcome::Stuck(bound) = self.search(&inside, &across, &free, effort)? else {
             return Ok(None);
         };
@@ -227,15 +234,21 @@ impl<'a, 'p> Projections<'a, 'p> {
         exhaust(&[ops, optional].concat(), free, limit, self.oracle)
     }
 
-    /// Returns the texts that `ops` mention. Those of one call are joined, as they may have been.
-    fn texts(&self, ops: &[Op]) -> Vec<Vec<u8>> {
-        let text = |&value: &ValueId| match &self.values.all[value].mention {
-            Mention::Text(text) => &**text,
-            Mention::Tag(_) | Mention::Number(_) => &[],
+    /// Returns the texts of `ops`, as they were before they were split into values.
+    fn whole_texts(&self, ops: &[Op]) -> Vec<Box<[u8]>> {
+        let text = |mention| match mention {
+            Mention::Text(text) => Some(text),
+            Mention::Tag(_) | Mention::Number(_) => None,
         };
-        let joined =
-            |op: &Op| self.values.of(op.call).values.iter().flat_map(text).copied().collect();
-        ops.iter().map(joined).filter(|text: &Vec<u8>| !text.is_empty()).collect()
+        ops.iter().flat_map(|op| self.oracle.mentions(op.call)).filter_map(text).collect()
+    }
+
+    /// Returns whether a value of `source` occurs anywhere in `texts`.
+    fn is_quoted(&self, source: &Op, texts: &[Box<[u8]>]) -> bool {
+        self.values_of(source.call).any(|value| match &self.values.all[value].mention {
+            Mention::Text(part) => is_part_of_any(part, texts),
+            Mention::Tag(_) | Mention::Number(_) => false,
+        })
     }
 
     /// Drops the reads that an illegal prefix does not need. This only shortens the report.
@@ -258,6 +271,6 @@ fn optional(op: Op) -> Op {
     Op { end: NONE, ..op }
 }
 
-fn is_part_of_any(part: &[u8], texts: &[Vec<u8>]) -> bool {
+fn is_part_of_any(part: &[u8], texts: &[Box<[u8]>]) -> bool {
     texts.iter().any(|text| text.windows(part.len()).any(|window| window == part))
 }

@@ -19,6 +19,8 @@ use crate::types::class::Role;
 const WIDTH: usize = 3;
 /// At a dead end, the search goes back by so many removals, and passes them with that width.
 const RETRIES: [(usize, usize); 4] = [(16, 16), (64, 32), (256, 48), (2_048, 96)];
+/// More layers than all retries together go back.
+const KEPT_LAYERS: usize = 2_500;
 /// How many more crashed operations a matching may use than the thriftiest.
 const SLACK: usize = 3;
 
@@ -149,6 +151,9 @@ impl<'c> Search<'c> {
             let next = self.next_layer(layers[layers.len() - 1].clone(), width);
             if !next.is_empty() {
                 layers.push(next);
+                if let Some(unreachable) = layers.len().checked_sub(KEPT_LAYERS) {
+                    layers[unreachable] = Vec::new();
+                }
                 continue;
             }
             if layers.len() > dead_end + RETRIES[0].0 {

@@ -100,10 +100,12 @@ fn guessed(
     intervals: &[RoleInterval<'_>],
     meter: &Meter<'_>,
 ) -> Result<Option<Vec<u32>>, Exhausted> {
-    if *class == Class::Queue
-        && let Some(order) = matching::linearization(intervals, meter)?
-    {
-        return Ok(Some(order));
+    if *class == Class::Queue {
+        match matching::linearization(intervals, meter) {
+            // The other searches may need less memory.
+            Ok(None) | Err(Exhausted::Memory(_)) => {}
+            found => return found,
+        }
     }
     pairing::linearization(class, intervals, meter)
 }

@@ -5,7 +5,7 @@ use labrys_host::NodeCommandName;
 use labrys_testbed::process::lock;
 
 use super::Session;
-use super::protocol::{Begun, CallError};
+use super::protocol::{Begun, CallError, NodeState};
 
 impl Session<'_> {
     pub(super) fn begin(self, fault: &Fault) -> Result<Begun, CallError> {
@@ -92,6 +92,11 @@ impl Session<'_> {
 
     /// Heals what the scope has left: its faults, and the nodes that have exited as it asked.
     pub(super) fn close(self) -> anyhow::Result<()> {
+        for (node, (earlier, _)) in std::mem::take(&mut *lock(&self.scope.unproven_starts)) {
+            if self.state_of(node).is_ok_and(|state| state == NodeState::Down) {
+                self.set_spec(node, earlier)?;
+            }
+        }
         if !lock(&self.scope.excuses).is_empty() {
             // The excused nodes may need those that start now. The loop below reports an error.
             let _ = self.end_and_wait(&self.own_fault_ids());

@@ -20,6 +20,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use labrys_config::{TestConfig, milliseconds};
+use labrys_host::DaemonSpec;
 use labrys_testbed::process::lock;
 use serde::Serialize;
 use tokio::runtime::Handle;
@@ -84,6 +85,9 @@ struct Scope {
     successors: Mutex<BTreeMap<u64, u64>>,
     /// The nodes whose version a start has switched before it failed. A retry must not undo that.
     switched: Mutex<BTreeSet<String>>,
+    /// For each node that has not yet come up with a changed start, how it started before. Until it
+    /// has, its exit may be the program's mistake, and is excused.
+    unproven_starts: Mutex<BTreeMap<usize, (DaemonSpec, Excuse)>>,
     finish: Mutex<Option<Finish>>,
 }
 

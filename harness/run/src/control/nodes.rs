@@ -1,6 +1,7 @@
 //! The calls that list, start and remove nodes, run commands beside them, and read their logs.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use labrys_faults::types::{Family, Fault, RestartData, Target};
@@ -9,7 +10,7 @@ use labrys_testbed::process::lock;
 
 use super::Session;
 use super::protocol::{CallError, LogPart, Node, NodeState, Start};
-use crate::under_test::Excused;
+use crate::under_test::{Excuse, Excused};
 
 /// The most of a log that one call returns.
 const MAX_LOG_BYTES: u64 = 16 << 20;
@@ -75,6 +76,12 @@ impl Session<'_> {
                     let problem = format!("{name} is running. Stop it before you change its start");
                     return Err(CallError::refused(problem));
                 }
+                if start.wait.unwrap_or(true)
+                    && let Entry::Vacant(place) = lock(&self.scope.unproven_starts).entry(node)
+                {
+                    let excuse = self.excuse(node, Excused::AnyExit)?;
+                    place.insert((cluster.daemon_spec(node), excuse));
+                }
                 self.set_spec(node, spec)?;
             }
         }
@@ -101,6 +108,11 @@ impl Session<'_> {
         }
         if start.wait.unwrap_or(true) {
             self.await_start(&nodes)?;
+            for node in &nodes {
+                if let Some((_, excuse)) = lock(&self.scope.unproven_starts).remove(node) {
+                    cluster.end_excuse(excuse)?;
+                }
+            }
         }
         lock(&self.scope.switched).retain(|name| !start.nodes.contains(name));
         Ok(())
@@ -142,7 +154,7 @@ impl Session<'_> {
     }
 
     /// Both the harness and the nemesis start nodes, so both must know.
-    fn set_spec(self, node: usize, spec: DaemonSpec) -> anyhow::Result<()> {
+    pub(super) fn set_spec(self, node: usize, spec: DaemonSpec) -> anyhow::Result<()> {
         let cluster = &self.control.cluster;
         let with_commands =
             cluster.with_commands(node, spec.clone(), &self.control.config.commands);
@@ -195,7 +207,7 @@ impl Session<'_> {
         self.check_is_ours("let a node exit")?;
         let node = self.control.node(name)?;
         if is_allowed {
-            return Ok(self.excuse(node, Excused::AnyExit)?);
+            return Ok(self.excuse(node, Excused::AnyExit).map(drop)?);
         }
         // They stay in the list, so that the end of the scope starts a node that is still down.
         for excuse in lock(&self.scope.excuses).iter().filter(|excuse| excuse.node == node) {
@@ -204,10 +216,10 @@ impl Session<'_> {
         Ok(())
     }
 
-    pub(super) fn excuse(self, node: usize, excused: Excused) -> anyhow::Result<()> {
+    pub(super) fn excuse(self, node: usize, excused: Excused) -> anyhow::Result<Excuse> {
         let excuse = self.control.cluster.excuse(node, excused)?;
         lock(&self.scope.excuses).push(excuse);
-        Ok(())
+        Ok(excuse)
     }
 
     pub(super) fn run(

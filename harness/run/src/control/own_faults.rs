@@ -157,7 +157,10 @@ impl OwnFaults {
             let problem = match (&fault.not_ended, &fault.unexplained) {
                 (Some(error), _) => format!("it could not be ended in time: {error}"),
                 (None, Some(error)) if !fault.has_ever_begun => {
-                    format!("it never began, even without other faults: {error}")
+                    format!(
+                        "it gave up in each turn, even without other faults. Correct the step, or \
+                         retry it with `wait_until`: {error}"
+                    )
                 }
                 (None, _) => return None,
             };
@@ -231,7 +234,7 @@ impl UserFaults for OwnFaults {
         let session = Session { control: &self.control, driver, scope: &scope };
         let names = self.control.cluster.node_names();
         let mut hit = (0..names.len()).filter(|node| nodes.contains(&names[*node]));
-        hit.try_for_each(|node| session.excuse(node, Excused::Shutdown))
+        hit.try_for_each(|node| session.excuse(node, Excused::Shutdown).map(drop))
     }
 
     fn end(&self, driver: &FaultDriver, id: u64, name: Option<&str>) -> Result<()> {

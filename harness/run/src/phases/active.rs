@@ -318,7 +318,9 @@ impl<'a> ActiveRun<'a> {
     /// Records and returns the error of a user's fault, if there is one.
     pub fn record_error_of_own_fault(&self) -> Result<Option<anyhow::Error>> {
         let Some(error) = self.own_faults.error() else { return Ok(None) };
-        let reason = labrys_sanitize::secrets::mask(&format!("{error:#}"));
+        // The traceback is printed with the error.
+        let message = labrys_sanitize::secrets::mask(&format!("{error:#}"));
+        let reason = message.lines().next().unwrap_or_default().to_owned();
         let doubt = Validity::Unknown(UnknownKind::Disturbed);
         self.record(Observation::check_result("own-faults", doubt, &reason))?;
         if self.has_broken_fault() {

@@ -99,3 +99,36 @@ fn a_model_may_raise_or_die_where_no_real_order_leads() {
         assert_eq!(python(&source, &operations).unwrap().validity, Validity::Valid, "{failure}");
     }
 }
+
+#[test]
+#[requires("python3")]
+fn a_true_declaration_holds_whatever_a_timeout_mentions_and_however_texts_are_joined() {
+    let in_turn = |operations: Vec<Json>| -> Vec<Json> {
+        let timed = |(turn, mut operation): (u64, Json)| {
+            operation["during"] = json!([2 * turn, 2 * turn + 1]);
+            operation
+        };
+        (0..).zip(operations).map(timed).collect()
+    };
+    let offer = |value| json!({"f": "offer", "value": value});
+    let poll = |result| json!({"f": "poll", "result": result});
+    let lost = json!({"f": "poll", "value": 5, "outcome": "info"});
+    let operations = in_turn(vec![offer(5), poll(5), offer(1), offer(2), lost, poll(2)]);
+    let verdict = python(&format!("{QUEUE}{DECLARED}"), &operations).unwrap();
+    assert_eq!(verdict.validity, Validity::Valid);
+
+    let append = |text| json!({"f": "append", "value": text});
+    let read = |text| json!({"f": "read", "result": text});
+    for (separator, operations) in [
+        (";", vec![append("a"), read("a;")]),
+        (" -- ", vec![append("a"), append("b"), read("a -- b -- ")]),
+        ("", vec![append("1"), append("2"), read("12"), append("12")]),
+    ] {
+        let log = format!(
+            "{DECLARED}\ninitial = ''\ndef step(state, op):\n  \
+             if op.f == 'append': yield state + op.value + '{separator}'\n  \
+             elif op.result == state: yield state"
+        );
+        assert_eq!(python(&log, &in_turn(operations)).unwrap().validity, Validity::Valid);
+    }
+}
