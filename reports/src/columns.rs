@@ -314,7 +314,7 @@ fn fault_row(facts: &Facts<'_>, fault: &Fault) -> Value {
     let end = fault.end_ns(facts.end_ns);
     json!({
         "id": fault.id.map(display_name),
-        "kind": facts.fault_kinds.binary_search_by(|kind| kind.as_str().cmp(fault.kind())).unwrap_or(0),
+        "kind": facts.fault_kinds.iter().position(|kind| kind == fault.kind()).unwrap_or(0),
         "colour": facts.colour_of(fault.kind()),
         "what": shortened(&fault.what, 200),
         "nodes": shortened(&fault.nodes.join(" "), 400),

@@ -97,7 +97,8 @@ pub(crate) fn faults_before(
     ))
 }
 
-/// Names the few of `faults` that ended last, and counts the others: `pause n1, kill n1`. Returns `None` if there are none.
+/// Names the few of `faults` that ended last, and counts the others: `pause n1, kill n1`. Returns
+/// `None` if there are none.
 pub(crate) fn list_faults(faults: &[&Fault]) -> Option<String> {
     let mut groups: Vec<Vec<&Fault>> = Vec::new();
     for fault in faults {

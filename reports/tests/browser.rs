@@ -140,7 +140,8 @@ fn links_lead_to_a_key_an_operation_and_back_to_the_violation() {
     page.assert_clean();
 }
 
-/// Returns a run in which a user's fault is being applied, and has killed a node during a partition.
+/// Returns a run in which a user's fault is being applied, and has killed a node during a
+/// partition.
 fn faults_in_force() -> support::Run {
     let mut own = FaultEvent::new(0, Action::Apply, Phase::Invoke, Family::Own);
     own.details.name = Some("replace".to_owned());

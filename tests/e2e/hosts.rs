@@ -647,8 +647,8 @@ fn programs_in_directories_of_the_description_reach_the_machines() {
          printf '#!/bin/sh\\necho \"started with <$*>\"; exec sleep 999\\n' > idle; chmod +x *",
     );
     machines.write("db/system.toml", OWN_PROGRAMS);
-    let test = "test --testbed ssh --hosts hosts.toml --system ./db --workload none --nemesis pause \
-                --time-limit 3s --seed 1 --json";
+    let test = "test --testbed ssh --hosts hosts.toml --system ./db --workload none --nemesis \
+                pause --time-limit 3s --seed 1 --json";
     let run = machines.run(test).expect_code(0).run_directory();
     for (node, arguments) in [("n1", ""), ("n2", "10.9.0.1"), ("n3", "chosen")] {
         let log = std::fs::read_to_string(run.join(format!("nodes/{node}/db.log"))).unwrap();

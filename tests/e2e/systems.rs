@@ -675,10 +675,11 @@ import zipfile
 with zipfile.ZipFile("db/greeting-1-py3-none-any.whl", "w") as wheel:
     wheel.writestr("greeting.py", "import http.server as h\n"
         "def main(): h.HTTPServer(('', 8080), h.SimpleHTTPRequestHandler).serve_forever()")
-    for name, text in dict(METADATA="Metadata-Version: 2.1\nName: greeting\nVersion: 1\n", RECORD="",
-            WHEEL="Wheel-Version: 1.0\nRoot-Is-Purelib: true\n").items():
+    for name, text in dict(METADATA="Metadata-Version: 2.1\nName: greeting\nVersion: 1\n",
+            RECORD="", WHEEL="Wheel-Version: 1.0\nRoot-Is-Purelib: true\n").items():
         wheel.writestr("greeting-1.dist-info/" + name, text)
-    wheel.writestr("greeting-1.dist-info/entry_points.txt", "[console_scripts]\ngreet = greeting:main")
+    wheel.writestr("greeting-1.dist-info/entry_points.txt",
+        "[console_scripts]\ngreet = greeting:main")
 "#;
 
 const GREETING_SYSTEM: &str = r#"

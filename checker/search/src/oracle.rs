@@ -48,8 +48,8 @@ impl<'p> Oracle<'p> {
         }
     }
 
-    /// Returns the state after `call`, or [`REFUSED`]. If that is not known yet, returns `None`, and
-    /// the next [`Oracle::flush`] finds it out.
+    /// Returns the state after `call`, or [`REFUSED`]. If that is not known yet, returns `None`,
+    /// and the next [`Oracle::flush`] finds it out.
     pub fn ask(&mut self, state: StateId, call: CallId) -> Option<StateId> {
         self.chores += 1;
         let answer = *self.answers.entry((state, call)).or_insert_with(|| {
@@ -62,8 +62,8 @@ impl<'p> Oracle<'p> {
     /// Answers all questions.
     ///
     /// # Errors
-    /// Fails if the budget runs out, or with [`RETIRED`] if the model raises an error. That is never
-    /// taken for a refusal.
+    /// Fails if the budget runs out, or with [`RETIRED`] if the model raises an error. That is
+    /// never taken for a refusal.
     pub fn flush(&mut self) -> Result<(), Exhausted> {
         let questions = std::mem::take(&mut self.questions);
         let mut rest = &questions[..];
@@ -102,8 +102,8 @@ impl<'p> Oracle<'p> {
         }
     }
 
-    /// Runs `task` for all `items` side by side. A task returns `None` if it lacks an answer, and is
-    /// then run again, so the number of round trips is that of the longest task.
+    /// Runs `task` for all `items` side by side. A task returns `None` if it lacks an answer, and
+    /// is then run again, so the number of round trips is that of the longest task.
     pub fn resolve<I, T>(
         &mut self,
         items: &[I],

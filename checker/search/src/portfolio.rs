@@ -3,20 +3,21 @@
 //! Five lanes share the work: the plain algorithm ([`crate::plain`]), the best-first search
 //! ([`crate::best_first`]), the guided search ([`crate::guided`]), the merged sweep
 //! ([`crate::sweep`]), and a *main* lane with the depth-first and breadth-first searches under
-//! [`crate::refine`]. Work is counted in steps, not in time, so the same lane wins on every machine.
+//! [`crate::refine`]. Work is counted in steps, not in time, so the same lane wins on every
+//! machine.
 //!
 //! The first two begin alone, because most partitions are easy. Once they fall behind, the next two
-//! join. From then on the *favourite* gets a bonus: the lane with the least work for each level, among
-//! those that are not stuck.
+//! join. From then on the *favourite* gets a bonus: the lane with the least work for each level,
+//! among those that are not stuck.
 //!
 //! # The guarantee
 //!
 //! For each step of the plain algorithm, the other lanes together get seven. So if the plain
-//! algorithm decides a partition in p steps of the model, **[`solve`] takes at most 8p**, plus terms
-//! that grow only polynomially: the bonus, which is bounded for each level that a lane reaches; the
-//! preparation of the guided search; and what a lane overshoots its last share by. This needs no
-//! declaration by the model, and holds on every history as long as the plain algorithm stays within
-//! the memory limit.
+//! algorithm decides a partition in p steps of the model, **[`solve`] takes at most 8p**, plus
+//! terms that grow only polynomially: the bonus, which is bounded for each level that a lane
+//! reaches; the preparation of the guided search; and what a lane overshoots its last share by.
+//! This needs no declaration by the model, and holds on every history as long as the plain
+//! algorithm stays within the memory limit.
 //!
 //! For a well-known data type ([`Machine::is_well_known`]) the main lane nearly always wins, so
 //! the others get only a few steps for 64 of its own.
@@ -356,7 +357,8 @@ impl<'p> Rivals<'p> {
                 return is_declared.then_some(Found::GivenUp(Exhausted::Decided));
             }
             let breach = find_breach(model, problem, &path, meter, u64::MAX).ok()?;
-            // Operations prove nothing, and are not even suspects, unless the model passes the test.
+            // Operations prove nothing, and are not even suspects, unless the model passes the
+            // test.
             self.finding = match (breach, is_declared) {
                 (Some(breach), true) => Some(Finding::Breach(breach)),
                 (Some(_), false) => None,

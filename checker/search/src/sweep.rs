@@ -15,8 +15,8 @@
 //!   and only other states are dropped. Each of them applied x in a step that the sweep took, so D
 //!   contains what `must` held after *every* such step (`needs`), and that is added to `must`.
 //!
-//! So if no state is left, no order gets past this completion. This assumes nothing about the model,
-//! and uses none of its declarations.
+//! So if no state is left, no order gets past this completion. This assumes nothing about the
+//! model, and uses none of its declarations.
 
 use rustc_hash::FxHashMap;
 

@@ -132,8 +132,8 @@ pub trait Model: Send + Sync {
         Independence::Inapplicable
     }
 
-    /// Is told that the history contradicts [`Independence::Declared`], and how. The verdict is then
-    /// unknown.
+    /// Is told that the history contradicts [`Independence::Declared`], and how. The verdict is
+    /// then unknown.
     fn report_false_independence(&self, _reason: &str) {}
 
     /// Returns `state` with what the legal `call` reveals about its unknown parts, such as a

@@ -163,8 +163,8 @@ impl RunDirectory {
         output::mark_run(&self.path)
     }
 
-    /// Marks the run as in progress until the result is dropped, or the process ends. Returns `None`
-    /// if the file system has no locks.
+    /// Marks the run as in progress until the result is dropped, or the process ends. Returns
+    /// `None` if the file system has no locks.
     pub fn hold(&self) -> Option<fs::File> {
         fs::File::open(&self.path).ok().filter(|directory| directory.lock().is_ok())
     }

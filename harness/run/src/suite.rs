@@ -26,8 +26,8 @@ pub trait Suite: Send + Sync {
     /// Records what has happened so far, and all that follows, in the history.
     fn record_in(&self, recorder: &Arc<Recorder>) -> Result<()>;
 
-    /// Starts commands at the run's rate until its time limit, and waits for their ends. A test that
-    /// drives the cluster itself runs once, and gets a `socket` for that.
+    /// Starts commands at the run's rate until its time limit, and waits for their ends. A test
+    /// that drives the cluster itself runs once, and gets a `socket` for that.
     async fn drive(self: Arc<Self>, socket: Option<ControlSocket>) -> Result<()>;
 
     /// Tries `faults` in turn. Stops after the first that makes a command fail, because its damage

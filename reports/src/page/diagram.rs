@@ -156,7 +156,8 @@ fn bar(facts: &Facts<'_>, shown: &Shown, row: usize, columns: &Columns) -> Marku
     let is_culprit = shown.part == Part::Culprit;
     let outcome = operation.completion().kind();
     html! {
-        a.bar.(outcome).culprit[is_culprit].candidate[shown.part == Part::Candidate].context[shown.part == Part::Context]
+        a.bar.(outcome).culprit[is_culprit].candidate[shown.part == Part::Candidate]
+            .context[shown.part == Part::Context]
             href={ "#op=" (index) }
             style=(columns.style(row, invocation(operation), completion(operation)))
         {

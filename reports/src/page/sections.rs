@@ -196,7 +196,8 @@ pub(crate) fn faults(facts: &Facts<'_>) -> Markup {
                 }
                 td {
                     (shortened(&fault.evidence, TEXT_LIMIT))
-                    @for (node, text) in fault.discarded.iter().chain(&fault.output).take(ROWS_SHOWN) {
+                    @let texts = fault.discarded.iter().chain(&fault.output);
+                    @for (node, text) in texts.take(ROWS_SHOWN) {
                         p.soft { (display_name(node)) ": " (shortened(text, TEXT_LIMIT)) }
                     }
                     @for error in &fault.errors { p.error { (shortened(error, TEXT_LIMIT)) } }
@@ -458,7 +459,8 @@ pub(super) fn observer(facts: &Facts<'_>) -> Markup {
     if !has_observations(facts) {
         return html! {};
     }
-    // For each group and term, or each change in a system without terms: when a leader was first seen, and the distinct leaders.
+    // For each group and term, or each change in a system without terms: when a leader was first
+    // seen, and the distinct leaders.
     let mut by_term: BTreeMap<_, (u64, Vec<&str>)> = BTreeMap::new();
     for seen in &facts.leaders {
         let group = facts.nodes.groups.get(&seen.node);

@@ -92,10 +92,11 @@ pub trait Hints: Model {
         None
     }
 
-    /// Returns whether a legal sequence stays legal without all operations that mention some values.
-    /// The values of an operation are the integers and strings that its `Hash` visits. This is true of
-    /// a queue, a stack or a register, but not of a counter or of a queue with `size`. A few
-    /// operations can then prove a violation. If the history contradicts it, the verdict is unknown.
+    /// Returns whether a legal sequence stays legal without all operations that mention some
+    /// values. The values of an operation are the integers and strings that its `Hash` visits. This
+    /// is true of a queue, a stack or a register, but not of a counter or of a queue with `size`. A
+    /// few operations can then prove a violation. If the history contradicts it, the verdict is
+    /// unknown.
     fn has_independent_values(&self) -> bool {
         false
     }

@@ -35,8 +35,8 @@ pub(crate) enum Answer {
 pub(crate) struct Impasse {
     pub blocked: u32,
     /// A legal order of all operations that ended before it. `None` if the search found none within
-    /// its limits, or if the violation depends on the order of a client's operations whose times are
-    /// equal.
+    /// its limits, or if the violation depends on the order of a client's operations whose times
+    /// are equal.
     pub order: Option<Vec<u32>>,
     /// The operations that prove it, if the search knows them.
     pub proof: Option<Vec<u32>>,

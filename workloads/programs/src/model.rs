@@ -8,8 +8,8 @@
 //! - **Each search thread runs its own process of the program**, up to `MAX_PROCESSES`, beyond
 //!   which threads share them. Handles are valid only within one process, so each partition of the
 //!   history (usually a key) stays with the process of the thread that first searched it.
-//! - **Some steps are speculative**: no real order may reach their state. An error in one is not the
-//!   user's, and ends only the search that asked. If the program dies or hangs there, the check
+//! - **Some steps are speculative**: no real order may reach their state. An error in one is not
+//!   the user's, and ends only the search that asked. If the program dies or hangs there, the check
 //!   begins again with fewer such steps.
 //! - **Failures are deferred.** [`Model::step`] cannot fail, so the first failure is stored and all
 //!   uncached steps are then refused, which ends the search. The verdict of that search is
@@ -177,8 +177,8 @@ struct ProgramModel<'p, 'h> {
     servers: Vec<Mutex<Option<Server<'p>>>>,
     /// Whether some step led to several states.
     has_branched: AtomicBool,
-    /// How often the program has died in a speculative step, in earlier attempts at this check. After
-    /// once, only explanations speculate; after twice, nothing does.
+    /// How often the program has died in a speculative step, in earlier attempts at this check.
+    /// After once, only explanations speculate; after twice, nothing does.
     deaths: usize,
     has_died_speculating: AtomicBool,
     stop: OnceLock<Stop>,
@@ -337,8 +337,8 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
         Some(if *handles == [0] { self.init() } else { State { server, handles } })
     }
 
-    /// Answers those of `steps` that fit into one request, or returns `None` if the program responds
-    /// with an error. All steps belong to `partition`.
+    /// Answers those of `steps` that fit into one request, or returns `None` if the program
+    /// responds with an error. All steps belong to `partition`.
     fn speculative_successors<'s>(
         &self,
         Server { worker, transitions }: &mut Server,

@@ -50,8 +50,8 @@ pub(crate) fn advice(history: &History) -> String {
         });
     }
     format!(
-        "\n\nOr write a model of your own (docs/models.md): save this as model.py, fill in each ?, and \
-         add --model model.py\n\n{}",
+        "\n\nOr write a model of your own (docs/models.md): save this as model.py, fill in each ?, \
+         and add --model model.py\n\n{}",
         labrys_sanitize::text::lines(&lines.join("\n"))
     )
 }

@@ -151,7 +151,8 @@ impl Search<'_> {
         }
     }
 
-    /// Returns whether some chain could go on in the current state, now or later, but not in `next`.
+    /// Returns whether some chain could go on in the current state, now or later, but not in
+    /// `next`.
     fn spoils(&mut self, next: StateId) -> Result<bool, Exhausted> {
         let Tree { timeline, pending, is_done, .. } = &self.tree;
         let coming = (timeline.started_by(self.tree.node().level)..is_done.len()).take(COMING);

@@ -60,7 +60,8 @@ pub(crate) fn find_breach(
 
 impl Projections<'_, '_> {
     /// Replays what remains of `order` with the `kept` values. Returns it up to the first operation
-    /// that is refused. If it `is_lenient`, each operation that might or might not remain is optional.
+    /// that is refused. If it `is_lenient`, each operation that might or might not remain is
+    /// optional.
     fn refused(
         &mut self,
         order: &[Op],
@@ -72,18 +73,16 @@ impl Projections<'_, '_> {
         self.oracle.spend(order.len())?;
         let mut texts = Vec::new();
         if is_lenient {
-            let stays = |op: &Op| {
-                matches!(self.relation(op.call, kept), Relation::Inside | Relation::Blank)
-            };
+            let stays =
+                |op: &Op| matches!(self.relation(op, kept), Relation::Inside | Relation::Blank);
             texts = self.whole_texts(&order.iter().copied().filter(stays).collect::<Vec<_>>());
         }
         for op in order {
             let is_source = self.values.is_source(op.call);
-            let is_optional = match self.relation(op.call, kept) {
+            let is_optional = match self.relation(op, kept) {
                 Relation::Inside => false,
                 Relation::Blank => op.is_optional(),
                 Relation::Across if is_lenient => true,
-                Relation::Outside if is_lenient && !is_source && op.is_optional() => true,
                 Relation::Outside if is_lenient && is_source && self.is_quoted(op, &texts) => true,
                 Relation::Across | Relation::Outside => continue,
             };

@@ -26,8 +26,8 @@ pub(super) enum Outcome {
     Undecided,
 }
 
-/// An operation that leaves the state as it is counts as `done` at once. It is not `spent`, so it can
-/// still be applied elsewhere instead. That admits every real order.
+/// An operation that leaves the state as it is counts as `done` at once. It is not `spent`, so it
+/// can still be applied elsewhere instead. That admits every real order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Configuration {
     state: StateId,

@@ -1,7 +1,7 @@
 //! Refutes a history by a few of its values, if the model declares that values are independent.
 //!
-//! **The declaration** is that a legal sequence stays legal without all operations that mention some
-//! values. An operation of unknown outcome may also have returned values that nobody knows.
+//! **The declaration** is that a legal sequence stays legal without all operations that mention
+//! some values. An operation of unknown outcome may also have returned values that nobody knows.
 //!
 //! **Why a proof is sound.** Choose a set K of values, and leave out the operations that mention
 //! another one. If the history has a linearization, what remains of it is legal. It consists of
@@ -57,7 +57,8 @@ pub enum Independence {
     Declared,
 }
 
-/// What looking at a few values has shown. Operations are given by the positions of their intervals.
+/// What looking at a few values has shown. Operations are given by the positions of their
+/// intervals.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
     /// These operations are illegal by themselves, and show a violation that is proven.
@@ -84,8 +85,8 @@ impl Finding {
     pub fn breach(operations: &[String]) -> String {
         format!(
             "the model declares that its values are independent, but they are not. Without the \
-             operations that mention some values, a legal order of this history becomes {}; and the \
-             model refuses the last of these. Remove the declaration",
+             operations that mention some values, a legal order of this history becomes {}; and \
+             the model refuses the last of these. Remove the declaration",
             last_few(operations)
         )
     }
@@ -117,8 +118,8 @@ impl<'a, 'p> Projections<'a, 'p> {
         Projections { ops: &timeline.ops, values, oracle }
     }
 
-    /// Returns the values of `call` that count. What no other operation mentions, such as the ID of a
-    /// request, counts only if there is nothing else.
+    /// Returns the values of `call` that count. What no other operation mentions, such as the ID of
+    /// a request, counts only if there is nothing else.
     fn values_of(&self, call: CallId) -> impl Iterator<Item = ValueId> + use<'a> {
         let all = &self.values.all;
         let sourced = self.values.of(call).values.iter().copied();
@@ -127,9 +128,13 @@ impl<'a, 'p> Projections<'a, 'p> {
         sourced.filter(move |&value| !has_shared || all[value].operations > 1)
     }
 
-    fn relation(&self, call: CallId, kept: &FxHashSet<ValueId>) -> Relation {
+    fn relation(&self, op: &Op, kept: &FxHashSet<ValueId>) -> Relation {
+        // Nobody knows which values it has returned, whatever else it mentions.
+        if op.is_optional() && !self.values.is_source(op.call) {
+            return Relation::Blank;
+        }
         let (mut inside, mut outside) = (false, false);
-        for value in self.values_of(call) {
+        for value in self.values_of(op.call) {
             *if kept.contains(&value) { &mut inside } else { &mut outside } = true;
         }
         match (inside, outside) {
@@ -140,8 +145,8 @@ impl<'a, 'p> Projections<'a, 'p> {
         }
     }
 
-    /// Returns operations that are illegal by themselves: those with the values of `suspect`, and of
-    /// at most one operation near it. Each search tries at most `effort` steps.
+    /// Returns operations that are illegal by themselves: those with the values of `suspect`, and
+    /// of at most one operation near it. Each search tries at most `effort` steps.
     pub fn refute_around(
         &mut self,
         suspect: OpId,
@@ -178,15 +183,8 @@ impl<'a, 'p> Projections<'a, 'p> {
         let (mut free, mut seen) = (Vec::new(), FxHashSet::default());
         self.oracle.spend(self.ops.len() / 4)?;
         for (id, &op) in self.ops.iter().enumerate() {
-            // Nobody knows what it has returned, whatever else it mentions.
-            let is_unknown = op.is_optional() && !self.values.is_source(op.call);
-            match self.relation(op.call, kept) {
+            match self.relation(&op, kept) {
                 Relation::Inside => inside.push(op),
-                Relation::Across | Relation::Outside if is_unknown => {
-                    if seen.insert(op.call) {
-                        free.push(Free { call: op.call, start: op.start });
-                    }
-                }
                 Relation::Blank if id == suspect => inside.push(op),
                 Relation::Across if self.values.is_source(op.call) => across.push(optional(op)),
                 Relation::Across if !self.oracle.was_seen_to_change(op.call) => {}

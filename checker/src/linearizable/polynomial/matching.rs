@@ -1,10 +1,10 @@
 //! A heuristic for queues with repeated values and timeouts: match insertions and removals in FIFO
 //! order.
 //!
-//! A search in the order of time must choose the order of two insertions long before a removal shows
-//! whether that was right. This one extends the insertions and the removals together, by a pair with
-//! the same value, and puts each at the earliest time possible. It keeps only the most promising
-//! matchings of each length, so *a failure proves nothing*.
+//! A search in the order of time must choose the order of two insertions long before a removal
+//! shows whether that was right. This one extends the insertions and the removals together, by a
+//! pair with the same value, and puts each at the earliest time possible. It keeps only the most
+//! promising matchings of each length, so *a failure proves nothing*.
 
 use std::cmp::Reverse;
 
@@ -177,8 +177,8 @@ impl<'c> Search<'c> {
         self.best(longer, width)
     }
 
-    /// Adds the matchings with one more completed removal to `longer`, and those with one more crashed
-    /// one to `skipping`.
+    /// Adds the matchings with one more completed removal to `longer`, and those with one more
+    /// crashed one to `skipping`.
     fn extend(
         &self,
         from: &Matching,
@@ -219,8 +219,9 @@ impl<'c> Search<'c> {
         }
     }
 
-    /// Gives the next pair its times, unless they are too late for an operation that is not matched.
-    /// Without an insertion the queue is empty, so later insertions must wait for the removal.
+    /// Gives the next pair its times, unless they are too late for an operation that is not
+    /// matched. Without an insertion the queue is empty, so later insertions must wait for the
+    /// removal.
     fn timed(
         &self,
         from: &Matching,

@@ -53,8 +53,8 @@ impl TestConfig {
         check(
             !needs_custom || !custom.is_empty(),
             "commands",
-            "application-command needs a command. Add the table [commands] to the campaign file, or \
-             [commands.by-name] to the description",
+            "application-command needs a command. Add the table [commands] to the campaign file, \
+             or [commands.by-name] to the description",
         )?;
         for fault in self.listed_faults() {
             if let Fault::Application { command: NodeCommandName::Command(name), .. } = fault {

@@ -50,8 +50,8 @@ enum Reply<T> {
     Done(Result<T, Error>),
 }
 
-/// Starts the program `child` with `command`, which calls [`serve`], and returns its result. At `deadline`, the
-/// child is interrupted.
+/// Starts the program `child` with `command`, which calls [`serve`], and returns its result. At
+/// `deadline`, the child is interrupted.
 pub(crate) fn call<T: DeserializeOwned>(
     mut child: Command,
     command: &str,

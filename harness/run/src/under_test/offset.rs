@@ -1,8 +1,8 @@
 //! [`ClockOffset`]: estimates a node's clock offset from the uptime that it reports.
 //!
 //! The first response is the baseline. The offset is the reported uptime's growth minus the real
-//! elapsed time. The node has read its clock at some moment of a poll, so a response only bounds the
-//! offset, and the estimate moves no further than those bounds force it. A restart resets the
+//! elapsed time. The node has read its clock at some moment of a poll, so a response only bounds
+//! the offset, and the estimate moves no further than those bounds force it. A restart resets the
 //! baseline.
 
 use std::time::{Duration, Instant};

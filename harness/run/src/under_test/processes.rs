@@ -314,8 +314,8 @@ impl Processes {
     }
 
     /// Restarts daemons that exited because of a disk fault, a memory limit, a failpoint or a
-    /// user's program. The nemesis cannot always do this itself, because a daemon sometimes exits after the fault has
-    /// already been undone.
+    /// user's program. The nemesis cannot always do this itself, because a daemon sometimes exits
+    /// after the fault has already been undone.
     pub fn restart_after_faults(&self) -> Result<()> {
         for node in 0..self.nodes.len() {
             let Some(daemon) = self.nodes[node].host.daemon()? else { continue };

@@ -1,5 +1,6 @@
 //! The fault kinds that users select by name (`--nemesis partition,pause,kill:leader`). A kind is a
-//! [`KindSpec`] of the [catalog](super::catalog) or the user's [`OwnKind`], with an optional target.
+//! [`KindSpec`] of the [catalog](super::catalog) or the user's [`OwnKind`], with an optional
+//! target.
 //!
 //! A kind's generator is pure: it maps a random stream and a cluster size to faults with symbolic
 //! targets. [`crate::plan`] decides when they happen, and `labrys_nemesis::resolve` decides which
