@@ -34,15 +34,15 @@ pub struct Domain {
 }
 
 impl Domain {
-    /// Explores all states reachable from `starts`. Returns `None` if there are too many, or the
-    /// time is up.
+    /// Explores all states reachable from `starts`. Returns `None` if there are too many, the model
+    /// fails, or the time is up.
     pub fn of(
         model: &dyn Machine,
         calls: &Calls,
         starts: &[State],
         meter: &Meter<'_>,
     ) -> Option<Domain> {
-        if starts.len() > STATES_LIMIT {
+        if starts.len() > STATES_LIMIT || model.is_fragile() {
             return None;
         }
         let mut states = starts.to_vec();
@@ -57,7 +57,13 @@ impl Domain {
             }
             for (call, next) in calls.calls.iter().zip(&mut next) {
                 pace.step().ok()?;
-                let Some(state) = model.step(&states[done], call) else {
+                // No real order may lead there, so a user's model may fail.
+                let answer = if model.is_well_known() {
+                    model.step(&states[done], call)
+                } else {
+                    model.speculate(&mut std::iter::once((&states[done], *call)))?.pop()?
+                };
+                let Some(state) = answer else {
                     next.push(REFUSED);
                     continue;
                 };
