@@ -74,8 +74,8 @@ fn the_version_is_1_without_its_field_and_a_newer_one_is_refused() {
     let current = read(", \"labrys-history\": 2").unwrap();
     assert_eq!((current.version, current.lines_are_events), (2, true));
     assert_eq!(current.history, read("").unwrap().history);
-    let error = read(",\"labrys-history\":3,\"new\":true").unwrap_err().to_string();
-    assert!(error.contains("version 3") && error.contains("Upgrade Labrys"), "{error}");
+    let error = read(",\"labrys-history\":99,\"new\":true").unwrap_err().to_string();
+    assert!(error.contains("version 99") && error.contains("Upgrade Labrys"), "{error}");
 }
 
 #[test]
