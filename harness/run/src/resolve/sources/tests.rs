@@ -14,8 +14,8 @@ const SYSTEM: &str = "port = 1\nstart = ['labrys-store']\nclient = ['client']\n\
 
 const PAUSE: &str = "[{ at-ms = 1, duration-ms = 1, kind = 'pause', target = 'one' }]";
 const KILL: &str = "[{ at-ms = 1, duration-ms = 1, kind = 'kill', target = 'one' }]";
-const OWN_A: &str = "{ a = 'a.py' }";
-const OWN_B: &str = "{ b = 'b.py' }";
+const OWN_A: &str = "{ a = '/a.py' }";
+const OWN_B: &str = "{ a = '/b.py' }";
 
 /// Each option with two values, and the campaign in which they make sense.
 const SAMPLES: &[(&str, [&str; 2], &str)] = &[
