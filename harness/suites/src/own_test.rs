@@ -73,7 +73,9 @@ impl OwnTest {
         let undecided = |kind, how: String| Some(CommandProblem::Undecided(kind, how));
         judgement.problems.extend(match (executed.exit_code, failure) {
             (_, Some(TestFailure { error, message })) => {
-                let message = message.chars().take(MAX_MESSAGE_CHARS).collect();
+                // A verdict shows it on one line.
+                let lines: Vec<&str> = message.lines().map(str::trim).collect();
+                let message = lines.join("; ").chars().take(MAX_MESSAGE_CHARS).collect();
                 let name = self.config.own_test.clone();
                 Some(CommandProblem::Failed(CommandFailure::Test { name, error, message }))
             }

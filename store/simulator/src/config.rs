@@ -17,8 +17,14 @@ use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 
 /// The families whose faults need a real process.
-const MISSING_FAMILIES: [Family; 5] =
-    [Family::Message, Family::Application, Family::Resource, Family::Restart, Family::Reboot];
+const MISSING_FAMILIES: [Family; 6] = [
+    Family::Message,
+    Family::Application,
+    Family::Resource,
+    Family::Restart,
+    Family::Reboot,
+    Family::Own,
+];
 
 /// The store's description, without the random choices that `environment` makes in its own way.
 static STORE: LazyLock<System> = LazyLock::new(|| {

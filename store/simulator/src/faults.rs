@@ -235,6 +235,7 @@ impl World {
             | Fault::Application { .. }
             | Fault::Resource { .. }
             | Fault::Reboot { .. }
+            | Fault::Own { .. }
             | Fault::Restart { .. } => {
                 unreachable!("rejected by configuration validation")
             }
@@ -449,6 +450,7 @@ impl World {
             | Fault::Membership { .. }
             | Fault::Resource { .. }
             | Fault::Reboot { .. }
+            | Fault::Own { .. }
             | Fault::Restart { .. } => {}
             Fault::Pause { .. } => {
                 if machine.paused_by.remove(&id) && machine.paused_by.is_empty() {
