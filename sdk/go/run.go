@@ -16,7 +16,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-	"time"
 )
 
 // Setting is a key of the test's campaign.
