@@ -281,9 +281,10 @@ impl<'p> Rivals<'p> {
     /// Raises the allowances of the lanes by their shares of `work`.
     fn allot(&mut self, work: u64) {
         let Rivals { model, problem, meter, .. } = *self;
-        let joins_at = match model.is_well_known() {
-            true => head_start(problem),
-            false => EASY_PACE.0 * u64::from(self.furthest) + EASY_PACE.1,
+        let joins_at = if model.is_well_known() {
+            head_start(problem)
+        } else {
+            EASY_PACE.0 * u64::from(self.furthest) + EASY_PACE.1
         };
         if self.clock > joins_at && !model.is_fragile() {
             let joining = std::mem::take(&mut self.shares.joining).iter();

@@ -200,6 +200,7 @@ impl<'p> Sweep<'p> {
         self.oracle.spend(self.merged.len() + self.open.len())?;
         self.merged.retain(|_, merged| merged.may.has(bit));
         let Some(needs) = self.needs[bit].take() else { return Ok(()) };
+        #[expect(clippy::iter_over_hash_type, reason = "each state is updated independently")]
         for merged in self.merged.values_mut() {
             merged.must.combine(&needs, |a, b| a | b);
             merged.must.put(bit, false);

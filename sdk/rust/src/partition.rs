@@ -251,9 +251,10 @@ impl<M: Model> Machine for Typed<'_, M> {
     }
 
     fn independence(&self) -> Independence {
-        match self.checker.hints.is_some_and(|hints| hints.has_independent_values()) {
-            true => Independence::Declared,
-            false => Independence::Undeclared,
+        if self.checker.hints.is_some_and(|hints| hints.has_independent_values()) {
+            Independence::Declared
+        } else {
+            Independence::Undeclared
         }
     }
 

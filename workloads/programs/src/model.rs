@@ -566,9 +566,10 @@ impl Model for ProgramModel<'_, '_> {
     }
 
     fn independence(&self) -> Independence {
-        match self.program.hello.independent_values {
-            true => Independence::Declared,
-            false => Independence::Undeclared,
+        if self.program.hello.independent_values {
+            Independence::Declared
+        } else {
+            Independence::Undeclared
         }
     }
 

@@ -44,9 +44,10 @@ pub(crate) fn advice(history: &History) -> String {
         let argument = if parts.value { "  # its argument is op.value" } else { "" };
         lines
             .push(format!("    {keyword} op.f == {}:{argument}", serde_json::Value::from(&**name)));
-        lines.push(match parts.result {
-            true => "        if op.unknown or op.result == ?:\n            yield ?".to_owned(),
-            false => "        yield ?".to_owned(),
+        lines.push(if parts.result {
+            "        if op.unknown or op.result == ?:\n            yield ?".to_owned()
+        } else {
+            "        yield ?".to_owned()
         });
     }
     format!(
