@@ -69,7 +69,7 @@ const SAMPLES: &[(&str, [&str; 2], &str)] = &[
     ("own-test", ["'a'", "'b'"], "command = ['a', 'b']"),
     ("needs", ["['pause']", "['kill']"], ""),
     ("spare-nodes", ["1", "2"], ""),
-    ("commands", ["{ a = ['a'] }", "{ b = ['b'] }"], ""),
+    ("commands", ["{ a = ['a'] }", "{ a = ['b'] }"], ""),
 ];
 
 const NOT_FOR_DESCRIPTIONS: [&str; 5] = ["system", "testbed", "hosts", "out", "seed"];
