@@ -1,6 +1,6 @@
 //! Lets the user's programs drive the cluster of a run: their own faults, and their own tests.
 //!
-//! Both make the calls of [`protocol`], which a [`Session`] answers. The program of a fault makes
+//! Both make the calls of [`protocol`], which a `Session` answers. The program of a fault makes
 //! them on its standard output (`own_faults`), and a test on a socket (`socket`). Every fault that
 //! they begin passes through the [`FaultDriver`].
 //!

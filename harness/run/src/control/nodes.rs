@@ -9,7 +9,7 @@ use labrys_host::{DaemonSpec, HostError, ProcessState};
 use labrys_testbed::process::lock;
 
 use super::Session;
-use super::protocol::{CallError, LogPart, Node, NodeState, Start};
+use super::protocol::{CallError, CallErrorKind, LogPart, Node, NodeState, Start};
 use crate::under_test::{Excuse, Excused};
 
 /// The most of a log that one call returns.
@@ -76,7 +76,11 @@ impl Session<'_> {
                     let problem = format!("{name} is running. Stop it before you change its start");
                     return Err(CallError::refused(problem));
                 }
-                if start.wait.unwrap_or(true)
+                let described = cluster.described_spec(node);
+                let is_changed = (&spec.program, &spec.args, &spec.env)
+                    != (&described.program, &described.args, &described.env);
+                if is_changed
+                    && start.wait.unwrap_or(true)
                     && let Entry::Vacant(place) = lock(&self.scope.unproven_starts).entry(node)
                 {
                     let excuse = self.excuse(node, Excused::AnyExit)?;
@@ -107,14 +111,27 @@ impl Session<'_> {
             }
         }
         if start.wait.unwrap_or(true) {
-            self.await_start(&nodes)?;
-            for node in &nodes {
-                if let Some((_, excuse)) = lock(&self.scope.unproven_starts).remove(node) {
-                    cluster.end_excuse(excuse)?;
-                }
-            }
+            let started = self.await_start(&nodes);
+            let has_failed =
+                started.as_ref().is_err_and(|error| error.kind == CallErrorKind::Failed);
+            nodes.iter().try_for_each(|node| self.settle_start(*node, has_failed))?;
+            started?;
         }
         lock(&self.scope.switched).retain(|name| !start.nodes.contains(name));
+        Ok(())
+    }
+
+    /// Stops excusing a node with a changed start, unless a node of the call has exited.
+    fn settle_start(self, node: usize, has_failed: bool) -> Result<(), CallError> {
+        let unproven = lock(&self.scope.unproven_starts).get(&node).cloned();
+        let Some((earlier, excuse)) = unproven else { return Ok(()) };
+        if !has_failed {
+            lock(&self.scope.unproven_starts).remove(&node);
+            self.control.cluster.end_excuse(excuse)?;
+        } else if self.scope.within.is_none() && self.state_of(node)? == NodeState::Down {
+            // The recovery after a test starts it again. For a fault, `close` does this.
+            self.set_spec(node, earlier)?;
+        }
         Ok(())
     }
 
