@@ -83,7 +83,9 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let parser = command();
+    // Laying out the help of the other commands takes as long as checking a short history.
+    let is_check = std::env::args_os().nth(1).is_some_and(|word| word == "check");
+    let parser = if is_check { Cli::command() } else { command() };
     #[cfg(target_os = "linux")]
     let parser = if std::env::args_os().any(|word| word == "--help") {
         commands::help::condense(parser)

@@ -12,8 +12,8 @@ use std::hint::black_box;
 use std::io::Write;
 
 use labrys_history::{
-    Draft, Event, EventKind, Format, History, MonotonicClock, Process, ReadOptions, Recorder,
-    Value, read_bytes, write_history,
+    Draft, Event, EventKind, EventRef, Format, History, MonotonicClock, Process, ReadOptions,
+    Recorder, Value, read_bytes, write_history,
 };
 use rustix::time::ClockId;
 
@@ -97,7 +97,7 @@ fn written(history: &History, format: Format) -> Vec<u8> {
 fn write_elle_cli(text: &mut Vec<u8>, history: &History) {
     for (position, event) in history.events().iter().enumerate() {
         let separator = if position == 0 { '[' } else { ',' };
-        let Event { index, time_ns, process, kind, f, .. } = event;
+        let EventRef { index, time_ns, process, kind, f, .. } = event;
         write!(
             text,
             "{separator}{{\"index\":{index},\"time\":{time_ns},\"process\":{process},\
@@ -148,10 +148,11 @@ fn record(history: &History, threads: u64) {
         for thread in 0..threads {
             let recorder = &recorder;
             scope.spawn(move || {
-                let is_on_thread =
-                    |event: &&Event| event.process.number().is_some_and(|p| p % threads == thread);
+                let is_on_thread = |event: &EventRef<'_>| {
+                    event.process.number().is_some_and(|p| p % threads == thread)
+                };
                 for event in history.events().iter().filter(is_on_thread) {
-                    let Event { process, kind, f, key, value, .. } = event.clone();
+                    let Event { process, kind, f, key, value, .. } = event.to_event();
                     let draft = Draft::new(process, kind, f, value).with_key(key);
                     recorder.record(draft).expect("the history is written to disk");
                 }

@@ -14,16 +14,14 @@
 
 use std::collections::BTreeMap;
 
-use rustc_hash::FxHashMap;
-
 use crate::diagnostic::{Diagnostic, visible};
 use crate::foreign::Recorded;
 use crate::functions::{argument_of, can_be_transaction, is_update, only_returns, stores_argument};
-use crate::history::is_invocation;
-use crate::order::RawEvents;
+use crate::order::{Origin, RawEvents};
 use crate::shapes::{Shapes, says_ok};
 use crate::{
-    Details, Event, EventKind, MicroOp, Outcome, Process, ReadOptions, Value, code, is_read,
+    Details, Event, EventKind, EventRef, Events, MicroOp, Outcome, ReadOptions, Value, code,
+    is_read,
 };
 
 /// Extra field that is set to false on a read of nil if the response explicitly said that the key
@@ -37,70 +35,109 @@ pub(crate) const ARGUMENT: &str = "labrys-argument";
 /// Matches the events, which must be in order. One that has no partner is left for the validator to
 /// refuse.
 pub(crate) fn match_all(raw: &mut RawEvents, options: &ReadOptions) -> Result<Shapes, Diagnostic> {
-    let is_plain = |event: &Event| {
-        is_invocation(event)
-            && matches!(&*event.f, "read" | "write" | "append")
-            && !is_empty_list(&event.value)
-            && !can_be_transaction(&event.f, &event.value)
+    let is_plain = |event: EventRef<'_>| {
+        event.is_invocation()
+            && matches!(event.f.as_str(), "read" | "write" | "append")
+            && !is_empty_list(event.value)
+            && !can_be_transaction(event.f, event.value)
     };
-    let keeps_names = options.literal || raw.events.iter().any(is_plain);
-    let codes = codes_in_results(&raw.events, options);
-    let mut shapes = Shapes::default();
-    let mut open: FxHashMap<Process, usize> = FxHashMap::default();
-    for (position, origin) in raw.origins.iter().enumerate() {
-        let (before, [event, ..]) = raw.events.split_at_mut(position) else { break };
-        if is_invocation(event) {
-            open.insert(event.process.clone(), position);
+    let RawEvents { events, origins } = raw;
+    let mut matcher = Matcher {
+        options,
+        keeps_names: options.literal || events.iter().any(is_plain),
+        codes: codes_in_results(events, options),
+        shapes: Shapes::default(),
+    };
+    // By process: the position of its invocation.
+    let mut open: Vec<Option<usize>> = vec![None; events.processes().len()];
+    for (position, origin) in origins.iter().enumerate() {
+        let head = events.heads()[position];
+        if head.is_invocation() {
+            open[head.process as usize] = Some(position);
             continue;
         }
-        let Some(invoked) = open.remove(&event.process) else { continue };
-        let invocation = &mut before[invoked];
-        if event.f != invocation.f && !event.f.is_empty() {
+        let Some(invoked) = open[head.process as usize].take() else { continue };
+        if head.f != events.heads()[invoked].f && !events.f(position).is_empty() {
             continue;
-        }
-        let error = |message: String| Diagnostic::new(origin.offset, message);
-        name_transaction(invocation, keeps_names).map_err(error)?;
-        if event.f != invocation.f {
-            event.f = invocation.f.clone();
         }
         let mut origin = *origin;
-        origin.recorded.argument = raw.origins[invoked].recorded.argument;
-        let is_late = match_argument(invocation, event, origin.recorded, options).map_err(error)?;
-        origin.recorded.argument |= is_late || event.f == "txn" && !event.value.is_nil();
-        apply_outcome(event, options);
-        shapes.add(invocation, Some(event), origin, is_late, options);
-        match_result(invocation, event, options).map_err(error)?;
-        if !codes.is_empty()
-            && event.kind == EventKind::Ok
-            && only_returns(&event.f)
-            && let Some(&outcome) = codes
-                .get(&event.value.as_name().map_or_else(|| event.value.to_string(), str::to_owned))
-        {
-            event.value = Value::Nil;
-            set_outcome(event, outcome, options);
-        }
+        origin.recorded.argument = origins[invoked].recorded.argument;
+        let mut invocation = events.take(invoked);
+        let mut completion = events.take(position);
+        (matcher.match_pair(&mut invocation, &mut completion, origin))
+            .map_err(|message| Diagnostic::new(origin.offset, message))?;
+        events.put(invoked, invocation);
+        events.put(position, completion);
     }
-    let mut pending: Vec<_> = open.into_values().collect();
+    let mut pending: Vec<usize> = open.into_iter().flatten().collect();
     pending.sort_unstable();
     for position in pending {
-        name_transaction(&mut raw.events[position], keeps_names)
-            .map_err(|message| raw.error_at(position, message))?;
-        shapes.add(&raw.events[position], None, raw.origins[position], false, options);
+        let origin = origins[position];
+        (events.change(position, |invocation| matcher.match_open(invocation, origin)))
+            .map_err(|message| Diagnostic::new(origin.offset, message))?;
     }
-    Ok(shapes)
+    Ok(matcher.shapes)
+}
+
+/// What is known of a whole file while its operations are matched.
+struct Matcher<'o> {
+    options: &'o ReadOptions,
+    /// Whether a list that looks like micro-operations is only a value.
+    keeps_names: bool,
+    /// See [`codes_in_results`].
+    codes: BTreeMap<String, Outcome>,
+    shapes: Shapes,
+}
+
+impl Matcher<'_> {
+    fn match_pair(
+        &mut self,
+        invocation: &mut Event,
+        completion: &mut Event,
+        mut origin: Origin,
+    ) -> Result<(), String> {
+        let options = self.options;
+        name_transaction(invocation, self.keeps_names)?;
+        if completion.f != invocation.f {
+            completion.f = invocation.f.clone();
+        }
+        let is_late = match_argument(invocation, completion, origin.recorded, options)?;
+        origin.recorded.argument |= is_late || completion.f == "txn" && !completion.value.is_nil();
+        apply_outcome(completion, options);
+        self.shapes.add(invocation, Some(completion), origin, is_late, options);
+        match_result(invocation, completion, options)?;
+        if self.codes.is_empty() || completion.kind != EventKind::Ok || !only_returns(&completion.f)
+        {
+            return Ok(());
+        }
+        let result = &completion.value;
+        let text = result.as_name().map_or_else(|| result.to_string(), str::to_owned);
+        if let Some(&outcome) = self.codes.get(&text) {
+            completion.value = Value::Nil;
+            set_outcome(completion, outcome, options);
+        }
+        Ok(())
+    }
+
+    /// Like [`Matcher::match_pair`], for an operation that never completed.
+    fn match_open(&mut self, invocation: &mut Event, origin: Origin) -> Result<(), String> {
+        name_transaction(invocation, self.keeps_names)?;
+        self.shapes.add(invocation, None, origin, false, self.options);
+        Ok(())
+    }
 }
 
 /// Returns the standard codes that the user maps to something other than a success, and that nobody
 /// wrote. As the result of a read, each stands for its outcome.
-fn codes_in_results(events: &[Event], options: &ReadOptions) -> BTreeMap<String, Outcome> {
+fn codes_in_results(events: &Events, options: &ReadOptions) -> BTreeMap<String, Outcome> {
     let mut codes = options.outcomes.clone();
     codes.retain(|text, outcome| {
         let is_success = matches!(outcome, Outcome::Invoke | Outcome::Return | Outcome::Ok);
         if is_success || Outcome::of_code(text).is_none() {
             return false;
         }
-        let mut updates = events.iter().filter(|one| is_invocation(one) && !only_returns(&one.f));
-        !updates.any(|Event { value, .. }| {
+        let mut updates = events.iter().filter(|one| one.is_invocation() && !only_returns(one.f));
+        !updates.any(|EventRef { value, .. }| {
             let parts = value.as_sequence().unwrap_or(std::slice::from_ref(value));
             parts.iter().any(|part| code(part) == *text)
         })

@@ -10,7 +10,7 @@ use rustc_hash::FxHashMap;
 
 use crate::diagnostic::Diagnostic;
 use crate::order::RawEvents;
-use crate::{Details, Event, EventKind, Process, Value};
+use crate::{Details, Event, EventKind, EventRef, Events, Process, Value};
 
 const DRAIN: &str = "drain";
 
@@ -20,26 +20,26 @@ pub(crate) fn expand_drains(raw: &mut RawEvents) -> Result<bool, Diagnostic> {
     if !raw.events.iter().any(is_drain) {
         return Ok(false);
     }
-    let is_malformed = |event: &Event| {
-        is_drain(event) && event.kind == EventKind::Ok && drained(&event.value).is_none()
+    let is_malformed = |event: EventRef<'_>| {
+        is_drain(event) && event.kind == EventKind::Ok && drained(event.value).is_none()
     };
     if let Some(position) = raw.events.iter().position(is_malformed) {
         return Err(raw.error_at(position, "expected the drained values as the result of `drain`"));
     }
     let mut drains = Drains::of(&raw.events);
     let RawEvents { events, origins } = std::mem::take(raw);
-    for (position, (event, origin)) in events.into_iter().zip(origins).enumerate() {
+    for (position, (event, origin)) in events.iter().zip(origins).enumerate() {
         match drains.parts.remove(&position) {
             Some(parts) => parts.into_iter().for_each(|part| raw.push(part, origin)),
-            None => raw.push(event, origin),
+            None => raw.push(event.to_event(), origin),
         }
     }
-    raw.renumber();
+    raw.events.renumber();
     Ok(true)
 }
 
-fn is_drain(event: &Event) -> bool {
-    &*event.f == DRAIN && event.process.is_client()
+fn is_drain(event: EventRef<'_>) -> bool {
+    event.f == DRAIN && event.process.is_client()
 }
 
 /// Returns the values in the result of a drain, if it is a collection.
@@ -60,7 +60,7 @@ struct Drains {
 }
 
 impl Drains {
-    fn of(events: &[Event]) -> Drains {
+    fn of(events: &Events) -> Drains {
         let greatest = events.iter().filter_map(|event| event.process.number()).max();
         let mut drains = Drains {
             next_process: greatest.map_or(0, |most| most.saturating_add(1)),
@@ -72,18 +72,18 @@ impl Drains {
         let mut missing_values = count_missing_values(events);
         let all = drains_in(events);
         let has_crashed = |(_, completed): &(usize, Option<usize>)| {
-            completed.is_none_or(|completed| events[completed].kind == EventKind::Info)
+            completed.is_none_or(|completed| events.at(completed).kind == EventKind::Info)
         };
         // If there are several keys, or the queue has initial values, a crashed drain may have
         // taken more than `missing_values`. A dequeue that finds the queue empty could then be a
         // false violation, so none is added if any drain has crashed.
         let empty: &[Value] = if all.iter().any(has_crashed) { &[] } else { &[Value::Nil] };
         for (invoked, completed) in all {
-            let taken = match completed.map(|completed| &events[completed]) {
-                Some(Event { kind: EventKind::Ok, value, .. }) => {
+            let taken = match completed.map(|completed| events.at(completed)) {
+                Some(EventRef { kind: EventKind::Ok, value, .. }) => {
                     drained(value).map(|values| [values, empty].concat()).unwrap_or_default()
                 }
-                Some(Event { kind: EventKind::Fail, .. }) => Vec::new(),
+                Some(EventRef { kind: EventKind::Fail, .. }) => Vec::new(),
                 _ => vec![Value::Nil; std::mem::take(&mut missing_values)],
             };
             drains.replace(events, invoked, completed, taken);
@@ -94,7 +94,7 @@ impl Drains {
     /// Replaces one drain with a dequeue of each value.
     fn replace(
         &mut self,
-        events: &[Event],
+        events: &Events,
         invoked: usize,
         completed: Option<usize>,
         taken: Vec<Value>,
@@ -103,7 +103,7 @@ impl Drains {
         let mut completions = Vec::new();
         for (number, value) in taken.into_iter().enumerate() {
             let process = match number {
-                0 => events[invoked].process.clone(),
+                0 => events.at(invoked).process.clone(),
                 _ => Process::Client(self.next_process),
             };
             self.next_process = self.next_process.saturating_add(u64::from(number > 0));
@@ -111,7 +111,7 @@ impl Drains {
                 process: process.clone(),
                 f: "dequeue".into(),
                 value,
-                ..events[position].clone()
+                ..events.at(position).to_event()
             };
             invocations.push(Event { details: Details::default(), ..part(invoked, Value::Nil) });
             completions.extend(completed.map(|completed| part(completed, value)));
@@ -124,14 +124,14 @@ impl Drains {
 }
 
 /// Returns the positions of the invocation and the completion of each drain.
-fn drains_in(events: &[Event]) -> Vec<(usize, Option<usize>)> {
+fn drains_in(events: &Events) -> Vec<(usize, Option<usize>)> {
     let mut operations: Vec<(usize, Option<usize>)> = Vec::new();
     let mut open: FxHashMap<&Process, usize> = FxHashMap::default();
-    for (position, event) in events.iter().enumerate().filter(|(_, event)| is_drain(event)) {
+    for (position, event) in events.iter().enumerate().filter(|(_, event)| is_drain(*event)) {
         if event.kind == EventKind::Invoke {
-            open.insert(&event.process, operations.len());
+            open.insert(event.process, operations.len());
             operations.push((position, None));
-        } else if let Some(operation) = open.remove(&event.process) {
+        } else if let Some(operation) = open.remove(event.process) {
             operations[operation].1 = Some(position);
         }
     }
@@ -139,20 +139,22 @@ fn drains_in(events: &[Event]) -> Vec<(usize, Option<usize>)> {
 }
 
 /// Counts the values that were enqueued and never seen again.
-fn count_missing_values(events: &[Event]) -> usize {
+fn count_missing_values(events: &Events) -> usize {
     let mut left = 0_usize;
     for event in events.iter().filter(|event| event.process.is_client()) {
-        match (&*event.f, event.kind) {
+        match (event.f.as_str(), event.kind) {
             ("enqueue", EventKind::Invoke) => left += 1,
             ("enqueue", EventKind::Fail) => left = left.saturating_sub(1),
             _ => {}
         }
     }
-    let taken =
-        events.iter().filter(|event| event.kind == EventKind::Ok).map(|event| match &*event.f {
-            "dequeue" => usize::from(!event.value.is_nil()),
-            DRAIN => drained(&event.value).unwrap_or_default().len(),
-            _ => 0,
-        });
+    let taken = events.iter().filter(|event| event.kind == EventKind::Ok).map(|event| match event
+        .f
+        .as_str()
+    {
+        "dequeue" => usize::from(!event.value.is_nil()),
+        DRAIN => drained(event.value).unwrap_or_default().len(),
+        _ => 0,
+    });
     left.saturating_sub(taken.sum())
 }

@@ -135,7 +135,8 @@ impl fmt::Display for EventKind {
     }
 }
 
-/// One event of a history. Histories have millions, so rare fields are boxed in [`Details`].
+/// One event by itself. A history holds its events in [`Events`](crate::Events), and lends them as
+/// [`EventRef`]s.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// The position in the history. The recorder counts from 0 without gaps.
@@ -184,40 +185,24 @@ impl Event {
     #[must_use]
     #[inline]
     pub fn error(&self) -> Option<&Value> {
-        self.details.0.as_ref()?.error.as_ref()
+        self.details.error()
     }
 
     /// Returns the event's non-standard fields, as name-value pairs.
     #[must_use]
     #[inline]
     pub fn extra(&self) -> &[(Text, Value)] {
-        self.details.0.as_ref().map_or(&[], |details| &details.extra)
-    }
-
-    /// Returns whether the event has an error or extra fields.
-    #[inline]
-    pub(crate) fn has_details(&self) -> bool {
-        self.details.0.is_some()
-    }
-
-    /// Returns whether this event shows that the history comes from a Labrys run. Such events are
-    /// the observer's `run-started`, `run-ended`, and `leader`, with which a simulated run begins.
-    #[must_use]
-    pub fn marks_run(&self) -> bool {
-        let is_observer =
-            matches!(&self.process, Process::Named(name) if &**name == Process::OBSERVER);
-        is_observer
-            && self.kind == EventKind::Info
-            && matches!(&*self.f, "run-started" | "leader" | "run-ended")
+        self.details.extra()
     }
 
     /// Returns the extra field `name`.
     #[must_use]
     pub fn field(&self, name: &str) -> Option<&Value> {
-        self.extra().iter().find(|(field, _)| &**field == name).map(|(_, value)| value)
+        self.details.field(name)
     }
 
     /// Removes the extra field `name`, and returns it.
+    #[inline]
     pub(crate) fn take_field(&mut self, name: &str) -> Option<Value> {
         let value = self.field(name)?.clone();
         let rest = self.extra().iter().filter(|(other, _)| other != name).cloned().collect();
@@ -238,6 +223,83 @@ impl Event {
     }
 }
 
+/// An [`Event`] that is borrowed, usually from a history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "documented at `Event`")]
+pub struct EventRef<'e> {
+    pub index: u64,
+    pub time_ns: u64,
+    pub process: &'e Process,
+    pub kind: EventKind,
+    pub f: &'e Text,
+    pub key: Option<&'e Value>,
+    pub value: &'e Value,
+    pub details: &'e Details,
+}
+
+impl<'e> From<&'e Event> for EventRef<'e> {
+    #[inline]
+    fn from(event: &'e Event) -> EventRef<'e> {
+        let Event { index, time_ns, ref process, kind, ref f, ref key, ref value, ref details } =
+            *event;
+        EventRef { index, time_ns, process, kind, f, key: key.as_ref(), value, details }
+    }
+}
+
+impl<'e> EventRef<'e> {
+    /// Returns a copy of the event. O(1), because values are shared.
+    #[must_use]
+    pub fn to_event(self) -> Event {
+        Event {
+            index: self.index,
+            time_ns: self.time_ns,
+            process: self.process.clone(),
+            kind: self.kind,
+            f: self.f.clone(),
+            key: self.key.cloned(),
+            value: self.value.clone(),
+            details: self.details.clone(),
+        }
+    }
+
+    /// Returns the error of a `fail` or an `info`.
+    #[must_use]
+    #[inline]
+    pub fn error(self) -> Option<&'e Value> {
+        self.details.error()
+    }
+
+    /// Returns the event's non-standard fields, as name-value pairs.
+    #[must_use]
+    #[inline]
+    pub fn extra(self) -> &'e [(Text, Value)] {
+        self.details.extra()
+    }
+
+    /// Returns the extra field `name`.
+    #[must_use]
+    #[inline]
+    pub fn field(self, name: &str) -> Option<&'e Value> {
+        self.details.field(name)
+    }
+
+    /// Returns whether a client begins an operation with this event.
+    #[inline]
+    pub(crate) fn is_invocation(self) -> bool {
+        self.kind == EventKind::Invoke && self.process.is_client()
+    }
+
+    /// Returns whether this event shows that the history comes from a Labrys run. Such events are
+    /// the observer's `run-started`, `run-ended`, and `leader`, with which a simulated run begins.
+    #[must_use]
+    pub fn marks_run(self) -> bool {
+        let is_observer = matches!(self.process, Process::Named(name) if name == Process::OBSERVER);
+        is_observer
+            && self.kind == EventKind::Info
+            && matches!(self.f.as_str(), "run-started" | "leader" | "run-ended")
+    }
+}
+
 /// The error and the extra fields of an event. This type is the size of a pointer, and allocates
 /// nothing if the event has neither.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -250,11 +312,35 @@ struct DetailsInner {
 }
 
 impl Details {
+    /// No error, and no extra fields.
+    pub(crate) const NONE: Details = Details(None);
+
     /// Creates the details from an error and named extra fields.
     #[must_use]
+    #[inline]
     pub fn new(error: Option<Value>, extra: Vec<(Text, Value)>) -> Details {
         let is_empty = error.is_none() && extra.is_empty();
         Details((!is_empty).then(|| Arc::new(DetailsInner { error, extra })))
+    }
+
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    #[inline]
+    pub(crate) fn error(&self) -> Option<&Value> {
+        self.0.as_ref()?.error.as_ref()
+    }
+
+    #[inline]
+    pub(crate) fn extra(&self) -> &[(Text, Value)] {
+        self.0.as_ref().map_or(&[], |details| &details.extra)
+    }
+
+    #[inline]
+    pub(crate) fn field(&self, name: &str) -> Option<&Value> {
+        self.extra().iter().find(|(field, _)| &**field == name).map(|(_, value)| value)
     }
 }
 

@@ -69,6 +69,7 @@ pub(crate) struct Signature {
 }
 
 impl Signature {
+    #[inline]
     pub(crate) fn of(f: &str) -> Signature {
         let (form, may_observe, answers): (Form, bool, &[&str]) = match f {
             "read" | "r" | "get" => (Form::Read, true, &[]),
@@ -138,6 +139,7 @@ pub struct MicroOp<'v> {
 impl<'v> MicroOp<'v> {
     /// Parses `[f key value]` or `[f key]`.
     #[must_use]
+    #[inline]
     pub fn parse(step: &'v Value) -> Option<MicroOp<'v>> {
         let (f, key, value) = match step.as_sequence()? {
             [f, key] => (f, key, &Value::Nil),
@@ -177,13 +179,19 @@ pub(crate) fn is_transaction(value: &Value) -> bool {
 /// `append`.
 pub(crate) fn can_be_transaction(f: &str, value: &Value) -> bool {
     let only_reads = || MicroOp::all_in(value).all(|step| step.f == "r");
-    is_transaction(value)
-        && match standard(f) {
-            None | Some("txn") => true,
-            Some("read") => only_reads(),
-            Some("write" | "append") => !only_reads(),
-            Some(_) => false,
-        }
+    if !is_transaction(value) {
+        return false;
+    }
+    // This is the usual name, and the last that `standard` would try.
+    if f == "txn" {
+        return true;
+    }
+    match standard(f) {
+        None | Some("txn") => true,
+        Some("read") => only_reads(),
+        Some("write" | "append") => !only_reads(),
+        Some(_) => false,
+    }
 }
 
 /// Returns the argument with which an operation that has this result was invoked.

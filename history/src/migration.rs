@@ -6,22 +6,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{Event, EventKind, MicroOp, Process, Value, is_read, is_update};
+use crate::{EventKind, EventRef, Events, MicroOp, Process, Value, is_read, is_update};
 
 /// Migrates version 1, which is any history without a version. Only the observer's events differ,
 /// and only those of 554f3b77.
-pub(crate) fn to_version_2(events: &mut [Event]) {
+pub(crate) fn to_version_2(events: &mut Events) {
     let observer = Process::observer();
+    if !events.processes().contains(&observer) {
+        return;
+    }
     for position in 0..events.len() {
-        if events[position].process != observer {
+        let event = events.at(position);
+        if *event.process != observer {
             continue;
         }
-        match &*events[position].f {
-            "finding" => events[position].f = "check-result".into(),
-            "command" => give_problems_a_kind(&mut events[position].value),
+        match event.f.as_str() {
+            "finding" => events.change(position, |event| event.f = "check-result".into()),
+            "command" => events.change(position, |event| give_problems_a_kind(&mut event.value)),
             "planned" => {
-                if let Some(planned) = without_random_crashes(&events[position].value, events) {
-                    events[position].value = planned;
+                if let Some(planned) = without_random_crashes(event.value, events) {
+                    events.change(position, |event| event.value = planned);
                 }
             }
             _ => {}
@@ -46,7 +50,7 @@ fn give_problems_a_kind(command: &mut Value) {
 /// `random-crashes` listed the crashes whose times Labrys had chosen. If a run had no other faults,
 /// and all were over before a write had succeeded, they had only delayed the start, and the run was
 /// unknown. Such a plan now gets a required fault that was left out.
-fn without_random_crashes(planned: &Value, events: &[Event]) -> Option<Value> {
+fn without_random_crashes(planned: &Value, events: &Events) -> Option<Value> {
     let crashes = planned.get("random-crashes")?.as_sequence()?;
     let mut requested = planned.get("faults")?.as_sequence()?.to_vec();
     let required =
@@ -70,11 +74,12 @@ fn without_random_crashes(planned: &Value, events: &[Event]) -> Option<Value> {
 
 /// Returns whether some faults were applied, all of them are among `ids`, and all had begun to be
 /// undone before `deadline_ns`.
-fn are_only_faults_and_over(ids: &[Value], deadline_ns: u64, events: &[Event]) -> bool {
+fn are_only_faults_and_over(ids: &[Value], deadline_ns: u64, events: &Events) -> bool {
     let nemesis = Process::nemesis();
     let mut applied = BTreeSet::new();
     let mut over = BTreeSet::new();
-    for event in events.iter().filter(|event| event.process == nemesis && event.error().is_none()) {
+    for event in events.iter().filter(|event| *event.process == nemesis && event.error().is_none())
+    {
         let text = |field| event.value.get(field).and_then(Value::as_text);
         let Some(id) = event.value.get("fault") else { continue };
         if text("action") == Some("apply") && text("phase") != Some("invoke") {
@@ -89,28 +94,28 @@ fn are_only_faults_and_over(ids: &[Value], deadline_ns: u64, events: &[Event]) -
 
 /// Returns the end and the function of the first successful write, as 554f3b77 found it. In a
 /// workload with names of its own, any function may be the one that writes.
-fn first_write(events: &[Event]) -> Option<(u64, &str)> {
+fn first_write(events: &Events) -> Option<(u64, &str)> {
     let successes =
         || events.iter().filter(|event| event.process.is_client() && event.kind == EventKind::Ok);
-    if let Some(write) = successes().find(|event| is_known_write(event)) {
-        return Some((write.time_ns, &write.f));
+    if let Some(write) = successes().find(|event| is_known_write(*event)) {
+        return Some((write.time_ns, write.f));
     }
     let observer = Process::observer();
-    let is_recovery = |event: &Event| event.process == observer && &*event.f == "recovery";
-    let main_phase = events.iter().take_while(|event| !is_recovery(event));
-    let functions: BTreeSet<&str> = main_phase.map(|event| &*event.f).collect();
+    let is_recovery = |event: EventRef<'_>| *event.process == observer && event.f == "recovery";
+    let main_phase = events.iter().take_while(|event| !is_recovery(*event));
+    let functions: BTreeSet<&str> = main_phase.map(|event| event.f.as_str()).collect();
     let mut firsts_ns: BTreeMap<&str, u64> = BTreeMap::new();
-    for success in successes().filter(|event| functions.contains(&*event.f)) {
-        firsts_ns.entry(&success.f).or_insert(success.time_ns);
+    for success in successes().filter(|event| functions.contains(event.f.as_str())) {
+        firsts_ns.entry(success.f).or_insert(success.time_ns);
     }
     // A read counts only if nothing else has succeeded.
     let (f, end_ns) = firsts_ns.into_iter().max_by_key(|(f, end_ns)| (!is_read(f), *end_ns))?;
     Some((end_ns, f))
 }
 
-fn is_known_write(success: &Event) -> bool {
-    match &*success.f {
-        "txn" => MicroOp::all_in(&success.value).any(|step| step.f != "r"),
+fn is_known_write(success: EventRef<'_>) -> bool {
+    match success.f.as_str() {
+        "txn" => MicroOp::all_in(success.value).any(|step| step.f != "r"),
         "acquire" | "create" => true,
         // On an empty store, these leave nothing to lose.
         "delete" | "release" => false,

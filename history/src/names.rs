@@ -7,10 +7,10 @@ use std::cell::RefCell;
 use std::hash::Hasher as _;
 
 use arcstr::literal;
-use rustc_hash::{FxHashSet, FxHasher};
+use rustc_hash::{FxHashMap, FxHashSet, FxHasher};
 use smallvec::SmallVec;
 
-use crate::{Items, Text, Value};
+use crate::{Details, Items, Text, Value};
 
 /// The number of vectors that are remembered: enough for a few hundred transactions, and small
 /// enough to fit in the CPU cache.
@@ -20,12 +20,13 @@ const RECENT_VECTORS: usize = 1 << 11;
 /// own. Elle retires a key after 32 appends by default.
 pub(crate) type OpenVector = SmallVec<Value, 32>;
 
-/// Interned names, and recent vectors.
+/// Interned names, recent vectors, and the details that name a node.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     known: RefCell<FxHashSet<Text>>,
     /// By hash. Empty until the first is added.
     recent: RefCell<Vec<Option<Items<Value>>>>,
+    nodes: RefCell<FxHashMap<Text, Details>>,
 }
 
 /// Returns the constant for a name that many histories repeat. It needs no reference count, which
@@ -71,6 +72,20 @@ impl Names {
         new
     }
 
+    /// Like [`Details::new`], but shares the details that only name a node, as those of nearly all
+    /// events of a run do.
+    #[inline]
+    pub(crate) fn details(&self, error: Option<Value>, extra: Vec<(Text, Value)>) -> Details {
+        let (None, [(name, Value::String(node))]) = (&error, &extra[..]) else {
+            return Details::new(error, extra);
+        };
+        if name != "node" {
+            return Details::new(error, extra);
+        }
+        let mut nodes = self.nodes.borrow_mut();
+        nodes.entry(node.clone()).or_insert_with(|| Details::new(None, extra)).clone()
+    }
+
     /// Moves `elements` into a vector, or returns a recent one that is written in the same way.
     /// About half of all micro-operations, such as `["append",3,7]`, repeat a recent one.
     pub(crate) fn vector(&self, elements: &mut OpenVector) -> Items<Value> {
@@ -93,7 +108,7 @@ fn shallow_hash(elements: &[Value]) -> Option<u64> {
         match element {
             Value::Nil => hasher.write_u64(u64::MAX),
             Value::Int(number) => hasher.write_i64(*number),
-            Value::String(text) => hasher.write(text.as_bytes()),
+            Value::String(text) | Value::Keyword(text) => hasher.write(text.as_bytes()),
             Value::Vector(inner) => hasher.write_usize(inner.as_ptr().addr()),
             _ => return None,
         }
@@ -106,7 +121,8 @@ fn are_identical(one: &[Value], other: &[Value]) -> bool {
     let is_identical = |pair| match pair {
         (&Value::Nil, &Value::Nil) => true,
         (Value::Int(one), Value::Int(other)) => one == other,
-        (Value::String(one), Value::String(other)) => one == other,
+        (Value::String(one), Value::String(other))
+        | (Value::Keyword(one), Value::Keyword(other)) => one == other,
         (Value::Vector(one), Value::Vector(other)) => std::ptr::eq(&**one, &**other),
         _ => false,
     };

@@ -7,34 +7,34 @@ use rustc_hash::FxHashSet;
 use crate::diagnostic::visible;
 use crate::event::MISSING;
 use crate::functions::argument_of;
-use crate::history::is_invocation;
 use crate::order::RawEvents;
-use crate::{Details, Event, EventKind, Process, ReadOptions, Text, is_read};
+use crate::{Details, Event, EventKind, EventRef, Events, Process, ReadOptions, Text, is_read};
 
 /// Renames clients that happen to be called `observer` or `nemesis`. They are recognized by their
 /// operations on data, which the real observer and nemesis never perform.
-pub(crate) fn rename_reserved_clients(events: &mut [Event], options: &ReadOptions) {
+pub(crate) fn rename_reserved_clients(events: &mut Events, options: &ReadOptions) {
     if events.iter().all(|event| event.process.is_client() || event.kind == EventKind::Info) {
         return;
     }
     let client_events = events.iter().filter(|event| event.process.is_client());
     let functions: FxHashSet<Text> = client_events.map(|event| event.f.clone()).collect();
-    let is_on_data = |event: &Event| {
-        functions.contains(&event.f)
-            || options.is_standard(&event.f)
-            || options.functions.contains_key(&*event.f)
-            || event.process == Process::observer()
+    let is_on_data = |event: EventRef<'_>| {
+        functions.contains(event.f)
+            || options.is_standard(event.f)
+            || options.functions.contains_key(event.f.as_str())
+            || *event.process == Process::observer()
     };
     let acting = events.iter().filter(|event| {
-        !event.process.is_client() && event.kind != EventKind::Info && is_on_data(event)
+        !event.process.is_client() && event.kind != EventKind::Info && is_on_data(*event)
     });
     let acting: FxHashSet<(Process, Text)> =
         acting.map(|event| (event.process.clone(), event.f.clone())).collect();
-    for event in events.iter_mut().filter(|event| !event.process.is_client()) {
-        if acting.contains(&(event.process.clone(), event.f.clone())) {
-            event.process = Process::Named(format!("client {}", event.process).into());
-        }
-    }
+    events.change_each(
+        |event| {
+            !event.process.is_client() && acting.contains(&(event.process.clone(), event.f.clone()))
+        },
+        |event| event.process = Process::Named(format!("client {}", event.process).into()),
+    );
 }
 
 /// Gives each completion an invocation, if the file has no invocations at all, as in Elle's
@@ -45,13 +45,13 @@ pub(crate) fn add_invocations(
     lacks_clients: bool,
     options: &ReadOptions,
 ) -> bool {
-    let is_result = |event: &Event| event.process.is_client() && event.kind == EventKind::Ok;
-    if raw.events.iter().any(is_invocation) || !raw.events.iter().any(is_result) {
+    let is_result = |event: EventRef<'_>| event.process.is_client() && event.kind == EventKind::Ok;
+    if raw.events.iter().any(EventRef::is_invocation) || !raw.events.iter().any(is_result) {
         return false;
     }
     let RawEvents { events, origins } = std::mem::take(raw);
-    for (completion, origin) in events.into_iter().zip(origins) {
-        let mut completion = Event { index: MISSING, time_ns: 0, ..completion };
+    for (completion, origin) in events.iter().zip(origins) {
+        let mut completion = Event { index: MISSING, time_ns: 0, ..completion.to_event() };
         if completion.process.is_client() {
             if lacks_clients {
                 completion.process = Process::Client(raw.events.len() as u64 / 2);
@@ -84,9 +84,11 @@ pub(crate) fn values_as_results(raw: &mut RawEvents) {
         .map(|(event, _)| event.f.clone())
         .collect();
     // Each record is still two adjacent events.
-    for [invocation, completion] in raw.events.as_chunks_mut::<2>().0 {
-        if completion.kind == EventKind::Ok && !with_results.contains(&completion.f) {
-            completion.value = invocation.value.clone();
+    for invoked in (0..raw.events.len()).step_by(2) {
+        let completion = raw.events.at(invoked + 1);
+        if completion.kind == EventKind::Ok && !with_results.contains(completion.f) {
+            let value = raw.events.value(invoked).clone();
+            raw.events.change(invoked + 1, |completion| completion.value = value);
         }
     }
 }
@@ -96,47 +98,43 @@ pub(crate) fn values_as_results(raw: &mut RawEvents) {
 /// collecting logs, in this way. Returns the assumption, if there were any.
 pub(crate) fn remove_remarks(raw: &mut RawEvents, options: &ReadOptions) -> Option<String> {
     let clients = || raw.events.iter().filter(|event| event.process.is_client());
-    let may_be_remark = |event: &Event| event.kind == EventKind::Info && event.value.is_nil();
+    let may_be_remark = |event: EventRef<'_>| event.kind == EventKind::Info && event.value.is_nil();
     let mut remarks: BTreeSet<Text> =
-        clients().filter(|event| may_be_remark(event)).map(|event| event.f.clone()).collect();
+        clients().filter(|event| may_be_remark(*event)).map(|event| event.f.clone()).collect();
     remarks.retain(|f| !f.is_empty() && !options.is_standard(f));
-    let mut others = clients().filter(|event| !may_be_remark(event));
+    let mut others = clients().filter(|event| !may_be_remark(*event));
     while !remarks.is_empty()
         && let Some(event) = others.next()
     {
-        remarks.remove(&event.f);
+        remarks.remove(event.f);
     }
     if remarks.is_empty() {
         return None;
     }
-    raw.retain(|event| !(event.process.is_client() && remarks.contains(&event.f)));
+    raw.retain(|event| !(event.process.is_client() && remarks.contains(event.f)));
     let names: Vec<String> = remarks.iter().map(visible).collect();
     Some(format!("functions that were never invoked had no effect: {}", names.join(", ")))
 }
 
 /// Renames `get` and `put` to `read` and `write` if the history cannot be that of a key-value map,
 /// because it has no keys or because it has operations on a counter.
-pub(crate) fn rename_accessors(events: &mut [Event]) {
-    let invocations = || events.iter().filter(|event| is_invocation(event));
+pub(crate) fn rename_accessors(events: &mut Events) {
+    let invocations = || events.iter().filter(|event| event.is_invocation());
     let names_key =
-        |event: &Event| event.key.is_some() || is_read(&event.f) && !event.value.is_nil();
+        |event: EventRef<'_>| event.key.is_some() || is_read(event.f) && !event.value.is_nil();
     let has_keys = invocations().any(|event| {
         names_key(event)
-            || matches!(&*event.f, "delete" | "txn" | "grant" | "keep-alive" | "revoke")
+            || matches!(event.f.as_str(), "delete" | "txn" | "grant" | "keep-alive" | "revoke")
     });
     let is_counter = invocations().any(|event| {
         ["add", "increment", "decrement"].contains(&event.f.trim_end_matches("-and-get"))
     });
-    if has_keys && !is_counter || !invocations().any(|event| is_read(&event.f)) {
+    if has_keys && !is_counter || !invocations().any(|event| is_read(event.f)) {
         return;
     }
-    let read = Text::from("read");
-    let write = Text::from("write");
-    for event in events.iter_mut().filter(|event| event.process.is_client()) {
-        match &*event.f {
-            "get" => event.f = read.clone(),
-            "put" => event.f = write.clone(),
-            _ => {}
-        }
-    }
+    events.rename_functions(|f| match f.as_str() {
+        "get" => arcstr::literal!("read"),
+        "put" => arcstr::literal!("write"),
+        _ => f.clone(),
+    });
 }

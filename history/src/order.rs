@@ -26,9 +26,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::diagnostic::Diagnostic;
 use crate::event::{MISSING, unsigned};
+use crate::events::{Head, select};
 use crate::foreign::Recorded;
 use crate::times::{Time, guess_unit_ns};
-use crate::{Event, EventKind, History, Process, Refusal, Remedy, Source, Value};
+use crate::{Event, EventKind, EventRef, Events, History, Process, Refusal, Remedy, Source, Value};
 
 /// The source of the order between operations of different clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
@@ -59,7 +60,7 @@ impl OrderBy {
 /// Events in file order, before validation, with the origin of each.
 #[derive(Debug, Default)]
 pub(crate) struct RawEvents {
-    pub(crate) events: Vec<Event>,
+    pub(crate) events: Events,
     pub(crate) origins: Vec<Origin>,
 }
 
@@ -83,70 +84,40 @@ impl History {
             return None;
         }
         let mut raw = RawEvents {
-            events: self.events().to_vec(),
+            events: self.events().clone(),
             origins: vec![Origin::default(); self.events().len()],
         };
-        for event in &mut raw.events {
-            event.time_ns = event.field(ORIGINAL_TIME).and_then(unsigned).unwrap_or(event.time_ns);
+        for (event, time_ns) in self.events().iter().zip(raw.events.times_ns_mut()) {
+            *time_ns = event.field(ORIGINAL_TIME).and_then(unsigned).unwrap_or(*time_ns);
         }
         let order_by = raw.sort_by_time().ok()?;
-        Some(self.with_events(raw.events).ordered_by(order_by))
-    }
-}
-
-/// Gives each file clients of its own, if a client does not continue where its namesake in an
-/// earlier file stopped, as it does in rotated logs. They may still be one client with several
-/// logs, so the clients then count as unknown.
-///
-/// `records` has the offset, the process and the times of each record, in file order. `files` has
-/// the offset of each file.
-pub(crate) fn separate_clients(
-    mut records: Vec<(usize, &mut Process, Range<u64>)>,
-    files: &[usize],
-    source: &mut Source,
-) {
-    let file_of = |offset: usize| files.partition_point(|start| *start <= offset);
-    records.retain(|(_, process, _)| process.is_client());
-    let mut stopped_ns: FxHashMap<&Process, u64> = FxHashMap::default();
-    let mut is_shared = false;
-    let mut continues = true;
-    for file in records.chunk_by(|a, b| file_of(a.0) == file_of(b.0)) {
-        for (_, process, times_ns) in file {
-            if let Some(stopped_ns) = stopped_ns.get(&**process) {
-                is_shared = true;
-                continues &= *stopped_ns <= times_ns.start || *stopped_ns == MISSING;
-            }
-        }
-        for (_, process, times_ns) in file {
-            let stopped_ns = stopped_ns.entry(process).or_default();
-            *stopped_ns = times_ns.end.max(*stopped_ns);
-        }
-    }
-    if !continues {
-        source.lacks_clients = true;
-        for (offset, process, _) in records {
-            *process = Process::Named(format!("{process} of file {}", file_of(offset)).into());
-        }
-    } else if is_shared {
-        source
-            .assumptions
-            .push("clients with the same name in several files are one client".to_owned());
+        Some(self.with(raw.events).ordered_by(order_by))
     }
 }
 
 impl RawEvents {
+    pub(crate) fn with_capacity(count: usize) -> RawEvents {
+        RawEvents { events: Events::with_capacity(count), origins: Vec::with_capacity(count) }
+    }
+
     #[inline]
     pub(crate) fn push(&mut self, event: Event, origin: Origin) {
         self.events.push(event);
         self.origins.push(origin);
     }
 
-    pub(crate) fn retain(&mut self, is_kept: impl Fn(&Event) -> bool) {
-        let mut events = self.events.iter();
-        self.origins.retain(|_| events.next().is_some_and(&is_kept));
-        if self.origins.len() < self.events.len() {
-            self.events.retain(is_kept);
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(EventRef<'_>) -> bool) {
+        if self.events.iter().all(&is_kept) {
+            return;
         }
+        let kept = (0..).zip(&self.events).filter(|(_, event)| is_kept(*event));
+        self.select(&kept.map(|(position, _)| position).collect::<Vec<u32>>());
+    }
+
+    /// Keeps only the events at `positions`, which must be distinct, in that order. O(n).
+    pub(crate) fn select(&mut self, positions: &[u32]) {
+        self.events.select(positions);
+        select(&mut self.origins, positions);
     }
 
     pub(crate) fn error_at(&self, position: usize, refusal: impl Into<Refusal>) -> Diagnostic {
@@ -156,7 +127,7 @@ impl RawEvents {
     /// Returns the times in the file's unit. `fractions` are those that are not integers, by
     /// position.
     pub(crate) fn times(&self, fractions: &[(usize, Time)]) -> impl Iterator<Item = Time> + Clone {
-        let whole = self.events.iter().map(|event| event.time_ns).filter(|time| *time != MISSING);
+        let whole = self.events.times_ns().iter().copied().filter(|time| *time != MISSING);
         whole.map(Time::Whole).chain(fractions.iter().map(|(_, time)| *time))
     }
 
@@ -166,11 +137,12 @@ impl RawEvents {
         if fractions.is_empty() && unit_ns == 1 {
             return;
         }
-        for event in self.events.iter_mut().filter(|event| event.time_ns != MISSING) {
-            event.time_ns = Time::Whole(event.time_ns).in_ns(unit_ns);
+        let times_ns = self.events.times_ns_mut();
+        for time_ns in times_ns.iter_mut().filter(|time| **time != MISSING) {
+            *time_ns = Time::Whole(*time_ns).in_ns(unit_ns);
         }
         for (position, time) in fractions {
-            self.events[*position].time_ns = time.in_ns(unit_ns);
+            times_ns[*position] = time.in_ns(unit_ns);
         }
     }
 
@@ -185,7 +157,7 @@ impl RawEvents {
         if wanted == Some(OrderBy::Time) {
             return self.sort_by_time();
         }
-        if source.untimed == 0 && self.events.is_sorted_by_key(|event| event.time_ns) {
+        if source.untimed == 0 && self.events.times_ns().is_sorted() {
             return Ok(OrderBy::Record);
         }
         let by_record =
@@ -238,20 +210,61 @@ impl RawEvents {
         false
     }
 
-    /// Applies [`separate_clients`] to the events, unless their indices show that they are one
-    /// recording.
-    pub(crate) fn separate_clients(&mut self, files: &[usize], source: &mut Source) {
+    /// Applies [`RawEvents::separate_clients`] to all events, unless their indices show that they
+    /// are one recording.
+    pub(crate) fn separate_all_clients(&mut self, files: &[usize], source: &mut Source) {
         let mut indices = FxHashSet::default();
         if files.len() < 2
             || self.events.iter().all(|event| event.index != MISSING && indices.insert(event.index))
         {
             return;
         }
-        let mut records = Vec::new();
-        for (event, origin) in self.events.iter_mut().zip(&self.origins) {
-            records.push((origin.offset, &mut event.process, event.time_ns..event.time_ns));
+        let instants_ns = self.events.times_ns().iter().map(|&time_ns| time_ns..time_ns);
+        self.separate_clients(instants_ns.enumerate().collect(), files, source);
+    }
+
+    /// Gives each file clients of its own, if a client does not continue where its namesake in an
+    /// earlier file stopped, as it does in rotated logs. They may still be one client with several
+    /// logs, so the clients then count as unknown.
+    ///
+    /// `records` has the position of the first event and the times of each record, in file order.
+    /// `files` has the offset of each file.
+    pub(crate) fn separate_clients(
+        &mut self,
+        mut records: Vec<(usize, Range<u64>)>,
+        files: &[usize],
+        source: &mut Source,
+    ) {
+        let RawEvents { events, origins } = self;
+        let file_of =
+            |position: usize| files.partition_point(|start| *start <= origins[position].offset);
+        records.retain(|(position, _)| events.process(*position).is_client());
+        let mut stopped_ns: FxHashMap<&Process, u64> = FxHashMap::default();
+        let mut is_shared = false;
+        let mut continues = true;
+        for file in records.chunk_by(|a, b| file_of(a.0) == file_of(b.0)) {
+            for (position, times_ns) in file {
+                if let Some(stopped_ns) = stopped_ns.get(events.process(*position)) {
+                    is_shared = true;
+                    continues &= *stopped_ns <= times_ns.start || *stopped_ns == MISSING;
+                }
+            }
+            for (position, times_ns) in file {
+                let stopped_ns = stopped_ns.entry(events.process(*position)).or_default();
+                *stopped_ns = times_ns.end.max(*stopped_ns);
+            }
         }
-        separate_clients(records, files, source);
+        if !continues {
+            source.lacks_clients = true;
+            for (position, _) in records {
+                let name = format!("{} of file {}", events.process(position), file_of(position));
+                events.set_process(position, Process::Named(name.into()));
+            }
+        } else if is_shared {
+            source
+                .assumptions
+                .push("clients with the same name in several files are one client".to_owned());
+        }
     }
 
     /// Fills in missing indices, and sorts the events by index if all had distinct ones. Returns
@@ -261,22 +274,23 @@ impl RawEvents {
         let mut next = 0;
         let mut is_complete = true;
         let mut is_ascending = true;
-        for event in &mut self.events {
-            if event.index == MISSING {
+        for position in 0..self.events.len() {
+            if self.events.index(position) == MISSING {
                 is_complete = false;
-                event.index = next;
+                self.events.set_index(position, next);
             }
-            is_ascending &= event.index >= next;
-            next = event.index.saturating_add(1);
+            let index = self.events.index(position);
+            is_ascending &= index >= next;
+            next = index.saturating_add(1);
         }
         if is_ascending {
             return is_complete;
         }
-        let mut order: Vec<(u64, usize)> =
+        let mut order: Vec<(u64, u32)> =
             self.events.iter().map(|event| event.index).zip(0..).collect();
         order.sort_unstable();
         if is_complete && order.is_sorted_by(|a, b| a.0 < b.0) {
-            self.permute(order.into_iter().map(|(_, position)| position).collect());
+            self.select(&order.into_iter().map(|(_, position)| position).collect::<Vec<u32>>());
             return true;
         }
         // Each client may count its own events. Any other repeated index is left for the validator
@@ -285,17 +299,11 @@ impl RawEvents {
         let is_per_client = self
             .events
             .iter()
-            .all(|event| last.insert(&event.process, event.index) < Some(event.index));
+            .all(|event| last.insert(event.process, event.index) < Some(event.index));
         if is_per_client {
-            self.renumber();
+            self.events.renumber();
         }
         !is_per_client
-    }
-
-    pub(crate) fn renumber(&mut self) {
-        for (index, event) in (0..).zip(&mut self.events) {
-            event.index = index;
-        }
     }
 
     /// Returns whether the file looks like the concatenated logs of its clients: no client resumes
@@ -305,7 +313,7 @@ impl RawEvents {
         let clients: Vec<&Process> = self
             .events
             .iter()
-            .map(|event| &event.process)
+            .map(|event| event.process)
             .filter(|process| process.is_client())
             .collect();
         let mut seen = FxHashSet::default();
@@ -314,37 +322,20 @@ impl RawEvents {
             && blocks().filter(|block| block.len() >= LONG_BLOCK).count() > 1
     }
 
-    /// Moves the event at `order[n]` to `n`, in place. O(n).
-    ///
-    /// Most events move only a little, so filling the places in order stays within the cache.
-    /// Following each cycle of the permutation would cross the whole list again and again.
-    pub(crate) fn permute(&mut self, mut order: Vec<usize>) {
-        for to in 0..order.len() {
-            // For a place that is filled, `order` says where its former event has gone.
-            let mut from = order[to];
-            while from < to {
-                from = order[from];
-            }
-            order[to] = from;
-            self.events.swap(to, from);
-            self.origins.swap(to, from);
-        }
-    }
-
     /// Fills in missing times, and makes the times non-decreasing by either raising or lowering
     /// them, whichever changes fewer events. A changed event keeps its recorded time in the extra
     /// field `original-time`.
     fn make_times_monotonic(&mut self) {
         let mut previous = 0;
         let mut is_sorted = true;
-        for (position, event) in (0..).zip(&mut self.events) {
-            if event.time_ns == MISSING {
-                event.time_ns = previous.max(position);
+        for (position, time_ns) in (0..).zip(self.events.times_ns_mut()) {
+            if *time_ns == MISSING {
+                *time_ns = previous.max(position);
             }
-            is_sorted &= previous <= event.time_ns;
-            previous = event.time_ns;
+            is_sorted &= previous <= *time_ns;
+            previous = *time_ns;
         }
-        let times = || self.events.iter().map(|event| event.time_ns);
+        let times = || self.events.times_ns().iter().copied();
         if is_sorted {
             return;
         }
@@ -358,29 +349,31 @@ impl RawEvents {
         }
         let changes = |new: &[u64]| times().zip(new).filter(|(old, new)| old != *new).count();
         let new = if changes(&raised) <= changes(&lowered) { raised } else { lowered };
-        for (event, time_ns) in
-            self.events.iter_mut().zip(new).filter(|(event, time_ns)| event.time_ns != *time_ns)
-        {
-            event.add_extra(
-                ORIGINAL_TIME,
-                Value::integer(&event.time_ns.to_string()).expect("a u64 prints as an integer"),
-            );
-            event.time_ns = time_ns;
+        for (position, time_ns) in new.into_iter().enumerate() {
+            let recorded_ns = self.events.times_ns()[position];
+            if recorded_ns != time_ns {
+                let recorded = Value::integer(&recorded_ns.to_string());
+                self.events.change(position, |event| {
+                    event.add_extra(ORIGINAL_TIME, recorded.expect("a u64 prints as an integer"));
+                    event.time_ns = time_ns;
+                });
+            }
         }
     }
 
     /// Fails if an event has no time, or a client's own times step back.
     fn check_times(&self) -> Result<(), Diagnostic> {
-        let mut latest: FxHashMap<&Process, u64> = FxHashMap::default();
-        for (position, event) in self.events.iter().enumerate() {
-            if event.time_ns == MISSING {
+        let mut latest = vec![0; self.events.processes().len()];
+        let events = self.events.heads().iter().zip(self.events.times_ns());
+        for (position, (head, &time_ns)) in events.enumerate() {
+            if time_ns == MISSING {
                 return Err(self.error_at(position, "expected a time to order this event by"));
             }
-            let previous = latest.insert(&event.process, event.time_ns).unwrap_or_default();
-            if event.time_ns < previous && event.process.is_client() {
+            let previous = std::mem::replace(&mut latest[head.process as usize], time_ns);
+            if time_ns < previous && head.is_client {
+                let process = self.events.process(position);
                 let message = format!(
-                    "the times of process {} step back here, from {previous} to {} ns",
-                    event.process, event.time_ns
+                    "the times of process {process} step back here, from {previous} to {time_ns} ns"
                 );
                 return Err(self.error_at(position, message));
             }
@@ -392,19 +385,18 @@ impl RawEvents {
     /// real-time order exactly.
     pub(crate) fn sort_by_time(&mut self) -> Result<OrderBy, Diagnostic> {
         self.check_times()?;
-        let mut order: Vec<(u64, usize)> =
-            self.events.iter().map(|event| event.time_ns).zip(0..).collect();
-        order.sort_by_key(|(time_ns, _)| *time_ns);
+        let times_ns = self.events.times_ns();
+        let time_ns = |position: &u32| times_ns[*position as usize];
+        let mut order: Vec<u32> = (0..times_ns.len() as u32).collect();
+        order.sort_by_key(time_ns);
         let mut order_by = OrderBy::Record;
-        for instant in
-            order.chunk_by_mut(|(a, _), (b, _)| a == b).filter(|instant| instant.len() > 1)
-        {
-            if self.break_ties(instant) == OrderBy::Time {
+        for instant in order.chunk_by_mut(|a, b| time_ns(a) == time_ns(b)) {
+            if instant.len() > 1 && self.break_ties(instant) == OrderBy::Time {
                 order_by = OrderBy::Time;
             }
         }
-        self.permute(order.into_iter().map(|(_, position)| position).collect());
-        self.renumber();
+        self.select(&order);
+        self.events.renumber();
         Ok(order_by)
     }
 
@@ -414,41 +406,41 @@ impl RawEvents {
     pub(crate) fn has_coarse_clock(&self) -> bool {
         /// In a shorter history, that many ties can occur by chance.
         const MIN_EVENTS: usize = 40;
-        let is_tie = |instant: &&[Event]| {
-            let invocations =
-                instant.iter().filter(|event| event.kind == EventKind::Invoke).count();
-            instant.iter().any(|event| event.process != instant[0].process)
+        let mut rest = self.events.heads();
+        let mut tied = 0;
+        for times_ns in self.events.times_ns().chunk_by(|a, b| a == b) {
+            let instant = rest.split_off(..times_ns.len()).expect("each event has a time");
+            let invocations = instant.iter().filter(|head| head.kind == EventKind::Invoke).count();
+            if instant.iter().any(|head| head.process != instant[0].process)
                 && (1..instant.len()).contains(&invocations)
-        };
-        let tied: usize = self
-            .events
-            .chunk_by(|a, b| a.time_ns == b.time_ns)
-            .filter(is_tie)
-            .map(<[Event]>::len)
-            .sum();
+            {
+                tied += instant.len();
+            }
+        }
         self.events.len() >= MIN_EVENTS && 4 * tied >= self.events.len()
     }
 
     /// Orders the events of one instant so that invocations precede the completions of other
     /// clients.
-    fn break_ties(&self, instant: &mut [(u64, usize)]) -> OrderBy {
+    fn break_ties(&self, instant: &mut [u32]) -> OrderBy {
         // For each process: whether it completed an operation in this instant, and whether it then
         // invoked another.
-        let mut progress: FxHashMap<&Process, (bool, bool)> = FxHashMap::default();
-        for (_, position) in &*instant {
-            let event = &self.events[*position];
-            let (has_completed, continues) = progress.entry(&event.process).or_default();
-            match event.kind {
+        let mut progress: FxHashMap<u32, (bool, bool)> = FxHashMap::default();
+        let heads = self.events.heads();
+        for position in &*instant {
+            let head = heads[*position as usize];
+            let (has_completed, continues) = progress.entry(head.process).or_default();
+            match head.kind {
                 EventKind::Invoke => *continues |= *has_completed,
                 EventKind::Ok | EventKind::Fail | EventKind::Info => *has_completed = true,
             }
         }
-        let rank = |event: &Event| match (progress[&event.process].1, event.kind) {
+        let rank = |head: Head| match (progress[&head.process].1, head.kind) {
             (true, _) => 1,
             (false, EventKind::Invoke) => 0,
             (false, _) => 2,
         };
-        instant.sort_by_key(|(_, position)| rank(&self.events[*position]));
+        instant.sort_by_key(|position| rank(heads[*position as usize]));
         let continuing = progress.values().filter(|(_, continues)| *continues).count();
         if continuing > 1 { OrderBy::Time } else { OrderBy::Record }
     }

@@ -24,47 +24,75 @@ pub(crate) const PARTS_AT_A_TIME: usize = 16;
 /// the kernel each time, which causes a quarter of all page faults of a check.
 pub(crate) fn keep_heap_of_batches() {
     // glibc keeps twice the size of the largest block that was freed. See `M_MMAP_THRESHOLD` in
-    // mallopt(3). The items of a batch take about twice the bytes of its text.
+    // mallopt(3). The items of a batch take up to twice the bytes of its text.
     std::hint::black_box(Vec::<u8>::with_capacity(2 * PARTS_AT_A_TIME * PART_BYTES));
+}
+
+/// The items of a part whose start is confirmed.
+pub(crate) struct Parsed<T> {
+    /// The offset in the text from which those of the items count.
+    pub(crate) base: usize,
+    pub(crate) items: T,
+    /// The error that follows the items, if there is one. Its offset is one in the text.
+    pub(crate) end: Result<(), Diagnostic>,
 }
 
 /// The result of parsing one part.
 pub(crate) struct Part<T> {
-    /// The items that start in the part, with their offsets.
-    items: Vec<(usize, T)>,
-    /// The offset of the next item, if there is one.
-    next: Result<Option<usize>, Diagnostic>,
+    /// The items that start in the part.
+    items: T,
+    next: Next,
+}
+
+/// What follows the items of a part.
+#[derive(PartialEq)]
+enum Next {
+    /// An item at this offset.
+    Item(usize),
+    End,
+    /// A syntax error, which may be only the end of the window.
+    Malformed(Diagnostic),
+    /// A whole item that was not accepted.
+    Refused(Diagnostic),
 }
 
 impl<T> Part<T> {
     /// Parses the items that start before `end`, up to the first error. `find_next` advances to the
-    /// next item and returns its offset; `read` parses it.
-    pub(crate) fn read<S>(
+    /// next item and returns its offset, `read` parses it, and `keep` adds it to `items`.
+    pub(crate) fn read<S, I>(
         mut source: S,
+        mut items: T,
         end: usize,
         find_next: impl Fn(&mut S) -> Result<Option<usize>, Diagnostic>,
-        read: impl Fn(&mut S) -> Result<T, Diagnostic>,
+        read: impl Fn(&mut S) -> Result<I, Diagnostic>,
+        keep: impl Fn(&mut T, I, usize) -> Result<(), Diagnostic>,
     ) -> Part<T> {
-        // Growing would copy the items, which are large. Few records have less than 64 bytes.
-        let mut items = Vec::with_capacity(PART_BYTES / 64);
         let next = loop {
             let start = match find_next(&mut source) {
                 Ok(Some(start)) if start < end => start,
-                next => break next,
+                Ok(Some(start)) => break Next::Item(start),
+                Ok(None) => break Next::End,
+                Err(error) => break Next::Malformed(error),
             };
-            match read(&mut source) {
-                Ok(item) => items.push((start, item)),
-                Err(error) => break Err(error),
+            let kept = match read(&mut source) {
+                Ok(item) => keep(&mut items, item, start),
+                Err(error) => break Next::Malformed(error),
+            };
+            if let Err(error) = kept {
+                break Next::Refused(error);
             }
         };
         Part { items, next }
     }
 
-    /// Returns the items and any error, with `offset` added to their offsets.
-    fn shifted(self, offset: usize) -> impl Iterator<Item = Result<(usize, T), Diagnostic>> {
-        let items = self.items.into_iter().map(move |(start, item)| Ok((offset + start, item)));
-        let error = self.next.err();
-        items.chain(error.map(|error| Err(Diagnostic { offset: offset + error.offset, ..error })))
+    fn at(self, base: usize) -> Parsed<T> {
+        let end = match self.next {
+            Next::Item(_) | Next::End => Ok(()),
+            Next::Malformed(error) | Next::Refused(error) => {
+                Err(Diagnostic { offset: base + error.offset, ..error })
+            }
+        };
+        Parsed { base, items: self.items, end }
     }
 }
 
@@ -89,14 +117,14 @@ pub(crate) fn read_parts<P: Send, T: Send>(parts: Vec<P>, read: impl Fn(P) -> T 
     parts.into_par_iter().with_max_len(1).map(&read).collect()
 }
 
-/// Returns the items of `text` with their offsets, up to the first error. They probably start with
-/// `beginning`, if that is known. `read` parses a part of about `part_bytes`.
+/// Returns the parts of `text`, up to the first error. Their items probably start with `beginning`,
+/// if that is known. `read` parses a part of about `part_bytes`.
 pub(crate) fn read_items<T: Send>(
     text: Span<'_>,
     mut beginning: Option<Vec<u8>>,
     part_bytes: usize,
     read: impl Fn(Place<'_>) -> Part<T> + Sync,
-) -> impl Iterator<Item = Result<(usize, T), Diagnostic>> {
+) -> impl Iterator<Item = Parsed<T>> {
     let mut next = Some(text.start);
     let mut buffer = Vec::new();
     // What follows the last guess in a window is left for the next one.
@@ -123,21 +151,22 @@ pub(crate) fn read_items<T: Send>(
             is_first: rest.start + start == text.start,
         };
         let mut parts = read_parts(starts.iter().zip(&ends).map(place).collect(), &read);
-        let is_confirmed = |(part, end): &(&Part<T>, &usize)| part.next == Ok(Some(**end));
+        let is_confirmed = |(part, end): &(&Part<T>, &usize)| part.next == Next::Item(**end);
         let confirmed = parts.iter().zip(&ends).take_while(is_confirmed).count();
         if confirmed < parts.len() {
             beginning = None;
         }
-        let after = if is_last {
+        let is_refused = |part: &Part<T>| matches!(part.next, Next::Refused(_));
+        let after = if is_last || parts.get(confirmed).is_some_and(is_refused) {
             parts.truncate(confirmed + 1);
-            parts[confirmed].next.as_ref().ok().copied().flatten()
+            if let Next::Item(offset) = parts[confirmed].next { Some(offset) } else { None }
         } else {
             // The first part that is not confirmed may have run into the end of the window.
             parts.truncate(confirmed);
             Some(starts[confirmed])
         };
         next = after.map(|offset| rest.start + offset);
-        Some(parts.into_iter().flat_map(move |part| part.shifted(rest.start)))
+        Some(parts.into_iter().map(move |part| part.at(rest.start)))
     });
     batches.flatten()
 }

@@ -85,7 +85,10 @@ impl Shapes {
         if kind == EventKind::Fail {
             return;
         }
-        let shape = self.functions.entry(f.clone()).or_default();
+        let shape = match self.functions.get_mut(f) {
+            Some(shape) => shape,
+            None => self.functions.entry(f.clone()).or_default(),
+        };
         shape.argument.add(recorded.argument, origin);
         if is_late || argument.is_nil() && kind == EventKind::Info {
             shape.late_argument.add(is_late, origin);

@@ -1,6 +1,6 @@
 //! [`Source`]: the facts about a history's file that affect its verdict.
 
-use crate::{Event, Format, History, Notation, OpenCell, OrderBy, Text, Value};
+use crate::{Event, EventRef, Events, Format, History, Notation, OpenCell, OrderBy, Text, Value};
 
 /// What a reader learned about a history besides its events. The default describes a history that
 /// was recorded in this process.
@@ -72,7 +72,7 @@ impl History {
                 .first()
                 .into_iter()
                 .chain(self.events().last())
-                .any(Event::marks_run) =>
+                .any(EventRef::marks_run) =>
             {
                 Notation::Json
             }
@@ -107,11 +107,11 @@ impl History {
         if fields.is_empty() {
             return self;
         }
-        let mut events = self.events().to_vec();
-        if let Some(first) = events.iter_mut().find(|event| event.process.is_client()) {
-            first.add_extra(FIELD, Value::fields(fields));
+        let mut events = self.events().clone();
+        if let Some(first) = self.events().iter().position(|event| event.process.is_client()) {
+            events.change(first, |event| event.add_extra(FIELD, Value::fields(fields)));
         }
-        self.with_events(events)
+        self.with(events)
     }
 }
 
@@ -128,10 +128,10 @@ pub(crate) struct Embedded {
 
 impl Source {
     /// Moves what [`History::with_embedded_source`] stored in `events` into this source.
-    pub(crate) fn extract(&mut self, events: &mut [Event]) -> Embedded {
+    pub(crate) fn extract(&mut self, events: &mut Events) -> Embedded {
         let mut embedded = Embedded::default();
-        for event in events {
-            let Some(stored) = event.take_field(FIELD) else { continue };
+        let extract = |event: &mut Event| {
+            let Some(stored) = event.take_field(FIELD) else { return };
             self.initial = self.initial.take().or_else(|| stored.get("initial").cloned());
             if let Some(&Value::Bool(is_jepsen)) = stored.get("jepsen") {
                 self.is_jepsen = is_jepsen;
@@ -145,6 +145,9 @@ impl Source {
             self.omissions.extend(omissions.iter().filter_map(Value::as_text).map(str::to_owned));
             embedded.is_ordered_by_time |= stored.get("ordered-by-time").is_some();
             embedded.has_metadata |= stored.get("has-metadata").is_some();
+        };
+        if events.may_have_details() {
+            events.change_each(|event| event.field(FIELD).is_some(), extract);
         }
         embedded
     }

@@ -1,92 +1,71 @@
 //! Checks the invariants of a history event by event, for the readers and the recorder.
 //!
-//! O(1) time per event, and memory proportional to the pending operations.
-
-use std::collections::hash_map::Entry;
+//! O(1) time per event.
 
 use rustc_hash::FxHashMap;
 use thiserror::Error;
 
-use crate::{Event, EventKind, Process, Text};
+use crate::{Event, EventKind, EventRef, Process, Text};
 
 /// An event that violates an invariant.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{0}")]
 pub struct Problem(String);
 
-/// The state for validating the next event.
+/// Checks that `event` can follow the one with the index and the time in `last`. `open` has the
+/// index and the function of the invocation that its client has not completed yet.
+#[inline(always)]
+pub(crate) fn check(
+    event: EventRef<'_>,
+    last: Option<(u64, u64)>,
+    open: Option<(u64, &Text)>,
+) -> Result<(), Problem> {
+    let EventRef { index, time_ns, process, kind, f, .. } = event;
+    let message = match (last, open) {
+        (Some((previous, _)), _) if index <= previous => format!(
+            "index {index} follows index {previous}; expected every event to have a greater index \
+             than the one before"
+        ),
+        (Some((_, previous_ns)), _) if time_ns < previous_ns => format!(
+            "time goes backwards, from {previous_ns} ns to {time_ns} ns; expected events in order \
+             of time"
+        ),
+        (_, None) if kind == EventKind::Invoke || !process.is_client() => return Ok(()),
+        (_, None) => format!(
+            "process {process} completes `{f}` with `{kind}`, but has no open operation; expected \
+             its `invoke` before"
+        ),
+        (_, Some((open_index, open_f))) if kind == EventKind::Invoke => format!(
+            "process {process} invokes `{f}` while its `{open_f}` of event {open_index} is still \
+             open; expected the completion of that first"
+        ),
+        (_, Some((_, open_f))) if open_f == f => return Ok(()),
+        (_, Some((open_index, open_f))) => format!(
+            "process {process} completes `{f}`, but its open operation is the `{open_f}` of event \
+             {open_index}; expected a completion of that"
+        ),
+    };
+    Err(Problem(message))
+}
+
+/// Remembers what [`check`] needs, for events that are not kept.
 #[derive(Debug, Default)]
 pub(crate) struct Validator {
     last: Option<(u64, u64)>,
-    invocations: usize,
-    open: FxHashMap<Process, Pending>,
-}
-
-/// An operation that has not completed yet.
-#[derive(Debug)]
-struct Pending {
-    f: Text,
-    /// The index of its invocation.
-    index: u64,
-    /// The number of invocations before it.
-    number: usize,
+    open: FxHashMap<Process, (u64, Text)>,
 }
 
 impl Validator {
-    /// Validates `event`. If it completes an operation, returns the number of invocations before
-    /// that one. On an error, the state is unchanged.
-    pub(crate) fn accept(&mut self, event: &Event) -> Result<Option<usize>, Problem> {
-        let Event { index, time_ns, .. } = *event;
-        if let Some((previous, previous_ns)) = self.last {
-            if index <= previous {
-                return Err(Problem(format!(
-                    "index {index} follows index {previous}; expected every event to have a \
-                     greater index than the one before"
-                )));
-            }
-            if time_ns < previous_ns {
-                return Err(Problem(format!(
-                    "time goes backwards, from {previous_ns} ns to {time_ns} ns; expected events \
-                     in order of time"
-                )));
-            }
+    /// Validates `event`. On an error, the state is unchanged.
+    pub(crate) fn accept(&mut self, event: &Event) -> Result<(), Problem> {
+        let open = self.open.get(&event.process).map(|(index, f)| (*index, f));
+        check(event.into(), self.last, open)?;
+        self.last = Some((event.index, event.time_ns));
+        if event.kind == EventKind::Invoke && event.process.is_client() {
+            self.open.insert(event.process.clone(), (event.index, event.f.clone()));
+        } else {
+            self.open.remove(&event.process);
         }
-        let completed =
-            if event.process.is_client() { self.accept_operation(event)? } else { None };
-        self.last = Some((index, time_ns));
-        Ok(completed)
-    }
-
-    fn accept_operation(&mut self, event: &Event) -> Result<Option<usize>, Problem> {
-        let Event { process, f, kind, index, .. } = event;
-        let is_invocation = *kind == EventKind::Invoke;
-        match self.open.entry(process.clone()) {
-            Entry::Vacant(slot) if is_invocation => {
-                slot.insert(Pending { f: f.clone(), index: *index, number: self.invocations });
-                self.invocations += 1;
-                Ok(None)
-            }
-            Entry::Vacant(_) => Err(Problem(format!(
-                "process {process} completes `{f}` with `{kind}`, but has no open operation; \
-                 expected its `invoke` before"
-            ))),
-            Entry::Occupied(open) if !is_invocation && open.get().f == *f => {
-                Ok(Some(open.remove().number))
-            }
-            Entry::Occupied(open) => {
-                let Pending { f: open_f, index: open_index, .. } = open.get();
-                Err(Problem(if is_invocation {
-                    format!(
-                        "process {process} invokes `{f}` while its `{open_f}` of event \
-                         {open_index} is still open; expected the completion of that first"
-                    )
-                } else {
-                    format!(
-                        "process {process} completes `{f}`, but its open operation is the \
-                         `{open_f}` of event {open_index}; expected a completion of that"
-                    )
-                }))
-            }
-        }
+        Ok(())
     }
 }

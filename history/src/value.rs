@@ -1,6 +1,7 @@
 //! [`Value`]: keys, arguments, results and errors. It covers both JSON and EDN.
 
 use std::cmp::Ordering;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use smallvec::SmallVec;
@@ -231,11 +232,52 @@ fn sorted<T: Ord>(elements: &[T]) -> SmallVec<&T, 8> {
     sorted
 }
 
+// Most values are integers. These three traits handle those where they are called, and leave the
+// rest to functions that are recursive, and so cannot be inlined.
 impl Ord for Value {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         match (self, other) {
-            (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
             (Value::Int(a), Value::Int(b)) => a.cmp(b),
+            _ => self.compare(other),
+        }
+    }
+}
+
+impl PartialEq for Value {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Value::Int(a), Value::Int(b)) => a == b,
+            _ => self.equals(other),
+        }
+    }
+}
+
+impl Hash for Value {
+    #[inline]
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.rank().hash(state);
+        match self {
+            Value::Int(number) => number.hash(state),
+            _ => self.hash_content(state),
+        }
+    }
+}
+
+impl PartialOrd for Value {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Eq for Value {}
+
+impl Value {
+    fn compare(&self, other: &Value) -> Ordering {
+        match (self, other) {
+            (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
             (Value::String(a), Value::String(b))
             | (Value::Keyword(a), Value::Keyword(b))
             | (Value::Symbol(a), Value::Symbol(b)) => a.cmp(b),
@@ -251,33 +293,18 @@ impl Ord for Value {
             _ => self.rank().cmp(&other.rank()),
         }
     }
-}
 
-impl PartialOrd for Value {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Value {
-    #[inline]
-    fn eq(&self, other: &Self) -> bool {
+    fn equals(&self, other: &Value) -> bool {
         match (self, other) {
-            // Fast paths for the most common values.
-            (Value::Int(a), Value::Int(b)) => a == b,
             (Value::String(a), Value::String(b)) => a == b,
             (Value::Vector(a), Value::Vector(b)) => std::ptr::eq(&**a, &**b) || a[..] == b[..],
             (Value::Nil, other) | (other, Value::Nil) => other.is_nil(),
-            _ => self.cmp(other) == Ordering::Equal,
+            _ => self.compare(other) == Ordering::Equal,
         }
     }
-}
 
-impl Eq for Value {}
-
-impl std::hash::Hash for Value {
-    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
-        self.rank().hash(state);
+    #[inline(never)]
+    fn hash_content<H: Hasher>(&self, state: &mut H) {
         match self {
             Value::Nil => {}
             Value::Bool(b) => b.hash(state),

@@ -3,7 +3,7 @@
 
 use std::io::{self, BufWriter, Write};
 
-use crate::{Event, Format, History, edn, marks};
+use crate::{EventRef, Format, History, edn, marks};
 
 /// The buffer size that triggers a write.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -48,18 +48,18 @@ pub fn write_history(
 /// Writes events as JSON Lines, Labrys's own format.
 pub fn write_json_lines<'a>(
     out: &mut dyn Write,
-    events: impl IntoIterator<Item = &'a Event>,
+    events: impl IntoIterator<Item: Into<EventRef<'a>>>,
 ) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(CHUNK_BYTES, out);
-    let mut events = events.into_iter();
+    let mut events = events.into_iter().map(Into::into);
     if let Some(first) = events.next() {
-        let mut line = serde_json::to_vec(first)?;
+        let mut line = serde_json::to_vec(&first)?;
         marks::add_version(&mut line);
         line.push(b'\n');
         out.write_all(&line)?;
     }
     for event in events {
-        serde_json::to_writer(&mut out, event)?;
+        serde_json::to_writer(&mut out, &event)?;
         out.write_all(b"\n")?;
     }
     out.flush()
@@ -71,13 +71,13 @@ pub fn write_json_lines<'a>(
 /// `:labrys/independent true`.
 pub fn write_edn<'a>(
     out: &mut dyn Write,
-    events: impl IntoIterator<Item = &'a Event>,
+    events: impl IntoIterator<Item: Into<EventRef<'a>>>,
 ) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(CHUNK_BYTES, out);
     let mut line = String::new();
     for event in events {
         line.clear();
-        edn::write_event(&mut line, event).map_err(io::Error::other)?;
+        edn::write_event(&mut line, event.into()).map_err(io::Error::other)?;
         writeln!(out, "{line}")?;
     }
     out.flush()

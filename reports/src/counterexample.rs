@@ -60,7 +60,7 @@ pub fn diagram(minimal: &MinimalHistory, culprit: u64, history: &History) -> Str
     let mut text = String::new();
     let process = |operation: &MinimalOperation| {
         let event = history.event(operation.operation);
-        event.map(|event| format!("process {}", display_name(&event.process))).unwrap_or_default()
+        event.map(|event| format!("process {}", display_name(event.process))).unwrap_or_default()
     };
     let processes =
         shown.iter().map(|operation| process(operation).chars().count()).max().unwrap_or(0);
@@ -140,13 +140,13 @@ pub fn standalone(minimal: &MinimalHistory, history: &History) -> String {
     let mut open: Vec<Event> = Vec::new();
     for shown in &minimal.operations {
         let Some(invocation) = history.event(shown.operation) else { continue };
-        events.push(invocation.clone());
+        events.push(invocation.to_event());
         let ended = find(&operations, shown.operation)
             .and_then(|position| operations[position].completion().index());
-        let info = Event { kind: EventKind::Info, ..invocation.clone() }
+        let info = Event { kind: EventKind::Info, ..invocation.to_event() }
             .with_error(Some(Value::keyword("not-completed")));
         match ended.and_then(|index| history.event(index)) {
-            Some(completion) if shown.completion.is_some() => events.push(completion.clone()),
+            Some(completion) if shown.completion.is_some() => events.push(completion.to_event()),
             Some(completion) => {
                 events.push(Event { index: completion.index, time_ns: completion.time_ns, ..info })
             }
@@ -214,7 +214,7 @@ pub fn markdown_of_transactions(title: &str, found: &Counterexample, history: &H
         code_block("text", &why),
         code_block(
             language(history.notation()),
-            &text_of(found.history.events(), history.notation())
+            &text_of(&found.history.events().to_vec(), history.notation())
         )
     )
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use labrys_history::{Completion, Event, Operation, Value};
+use labrys_history::{Completion, EventRef, Events, Operation, Value};
 pub(crate) use labrys_sanitize::text::clean;
 
 /// Maximum displayed length of a name, in characters.
@@ -81,8 +81,8 @@ pub(crate) enum Times {
 }
 
 impl Times {
-    pub(crate) fn of(events: &[Event]) -> Times {
-        let by_position = |event: &Event| event.time_ns == event.index;
+    pub(crate) fn of(events: &Events) -> Times {
+        let by_position = |event: EventRef<'_>| event.time_ns == event.index;
         if !events.is_empty() && events.iter().all(by_position) {
             Times::Positions
         } else {
@@ -240,7 +240,7 @@ pub fn wrapped(text: &str, limit: usize, lines: usize) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use labrys_history::{EventKind, OrderBy, Process};
+    use labrys_history::{Event, EventKind, History, Process};
 
     use super::*;
 
@@ -268,8 +268,9 @@ mod tests {
             (events("dequeue", Value::Nil, ok(Value::Int(9))), "dequeue → 9", "dequeue → 9"),
         ];
         for ((invocation, completion), short, long) in cases {
-            let operation =
-                Operation::new(&invocation, completion.as_ref(), OrderBy::Record).unwrap();
+            let history =
+                History::from_validated([invocation].into_iter().chain(completion).collect());
+            let operation = history.operations()[0];
             assert_eq!((label(&operation).as_str(), sentence(&operation).as_str()), (short, long));
         }
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hdrhistogram::Histogram;
 use labrys_checker::verdict::{Evidence, Validity, Verdict};
-use labrys_history::{Completion, Event, EventKind, Operation, preloaded};
+use labrys_history::{Completion, EventKind, EventRef, Operation};
 
 use crate::Inputs;
 use crate::describe::{Times, display_key, display_name, shortened};
@@ -53,7 +53,7 @@ pub(crate) struct Facts<'a> {
     pub fault_kinds: Vec<String>,
     pub leaders: Vec<Leader>,
     /// The observer's events that no other part of the report shows.
-    pub observations: Vec<&'a Event>,
+    pub observations: Vec<EventRef<'a>>,
     pub clocks: Clocks,
     pub functions: BTreeMap<String, FunctionFacts>,
     /// In order of first appearance in the history.
@@ -282,10 +282,10 @@ pub(crate) fn outcome_index(operation: &Operation) -> usize {
 
 fn functions(operations: &[Operation]) -> BTreeMap<String, FunctionFacts> {
     let mut functions: BTreeMap<&str, FunctionFacts> = BTreeMap::new();
-    for operation in preloaded(operations.iter().copied()) {
+    for operation in operations {
         let empty = || FunctionFacts { outcomes: [0; 3], latency_us: histogram() };
         let function = functions.entry(operation.f()).or_insert_with(empty);
-        function.outcomes[outcome_index(&operation)] += 1;
+        function.outcomes[outcome_index(operation)] += 1;
         if let Completion::Ok { time_ns, .. } = operation.completion() {
             function
                 .latency_us

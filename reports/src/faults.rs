@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use labrys_checker::observer::{self, Observation};
 pub(crate) use labrys_history::faults::{Family, RecordedFault as Fault};
-use labrys_history::{Event, History};
+use labrys_history::{EventRef, History};
 
 use crate::describe::{clean, display_name};
 
@@ -78,7 +78,7 @@ pub(crate) type Clocks = BTreeMap<String, Vec<(u64, i64)>>;
 
 /// Splits the observer's events into observed leaders, clock offsets and other observations, each
 /// in time order.
-pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<&Event>) {
+pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<EventRef<'_>>) {
     let mut leaders = Vec::new();
     let mut clocks = Clocks::new();
     let mut others = Vec::new();

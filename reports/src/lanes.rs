@@ -9,7 +9,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
-use labrys_history::{Completion, Operation, Process, preloaded};
+use labrys_history::{Completion, Operation, Process};
 use rustc_hash::FxHashMap;
 
 use crate::describe::display_name;
@@ -80,7 +80,7 @@ fn lives<'h>(operations: &[Operation<'h>]) -> (Vec<Life<'h>>, Vec<u32>) {
     let mut lives = Vec::new();
     let mut positions: FxHashMap<&Process, u32> = FxHashMap::default();
     let mut of_operation = Vec::with_capacity(operations.len());
-    for operation in preloaded(operations.iter().copied()) {
+    for &operation in operations {
         let process = operation.process();
         let position = *positions.entry(process).or_insert(lives.len() as u32);
         match lives.get_mut(position as usize) {

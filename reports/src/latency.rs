@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use hdrhistogram::Histogram;
-use labrys_history::{Completion, preloaded};
+use labrys_history::Completion;
 use plotters::prelude::*;
 
 use crate::facts::{FAIL, Facts, INFO, OK, OUTCOMES, histogram, outcome_index};
@@ -52,13 +52,13 @@ pub(crate) fn svg(facts: &Facts<'_>) -> String {
 }
 
 fn points(facts: &Facts<'_>) -> Vec<Point> {
-    let completed = preloaded(facts.operations.iter().copied()).filter_map(|operation| {
+    let completed = facts.operations.iter().filter_map(|operation| {
         let end_ns = operation.completion().time_ns()?;
         Some(Point {
             seconds: seconds(operation.invoke_time_ns()),
             milliseconds: (end_ns.saturating_sub(operation.invoke_time_ns()) as f64 / 1e6)
                 .max(0.001),
-            outcome: outcome_index(&operation),
+            outcome: outcome_index(operation),
         })
     });
     completed.collect()
@@ -186,7 +186,7 @@ fn window_ns(facts: &Facts<'_>) -> u64 {
 fn series(facts: &Facts<'_>) -> [Vec<(f64, f64)>; QUANTILES.len()] {
     let window_ns = window_ns(facts);
     let mut windows: BTreeMap<u64, Histogram<u64>> = BTreeMap::new();
-    for operation in preloaded(facts.operations.iter().copied()) {
+    for operation in &facts.operations {
         let Completion::Ok { time_ns, .. } = operation.completion() else { continue };
         let latency_us = time_ns.saturating_sub(operation.invoke_time_ns()) / 1_000;
         let window =

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use jiff::fmt::strtime::BrokenDownTime;
 use labrys_checker::observer::{Observation, observations};
-use labrys_history::{Event, History, Process};
+use labrys_history::{EventRef, History, Process};
 use labrys_sanitize::secrets;
 
 use crate::describe::{display_name, shortened};
@@ -128,7 +128,7 @@ fn faults(facts: &Facts<'_>) -> Vec<(i64, String)> {
 
 fn observed(facts: &Facts<'_>) -> Vec<(i64, String)> {
     let mut leading = BTreeSet::new();
-    let line = |(event, seen): (&Event, Observation)| {
+    let line = |(event, seen): (EventRef<'_>, Observation)| {
         if let Observation::Role { node, leads, ages_ms, .. } = &seen {
             let has_led = if *leads { !leading.insert(node.clone()) } else { leading.remove(node) };
             // A follower's term has changed.
@@ -144,9 +144,9 @@ fn observed(facts: &Facts<'_>) -> Vec<(i64, String)> {
 }
 
 /// Returns an observation as a line of the log, unless it is too frequent or repeats another one.
-fn describe(event: &Event, seen: Observation) -> Option<String> {
+fn describe(event: EventRef<'_>, seen: Observation) -> Option<String> {
     use Observation::*;
-    let f = &event.f;
+    let f = event.f;
     Some(match seen {
         Digest { .. }
         | Clock { .. }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_checker::observer::{Observation, groups, observations};
-use labrys_history::{Event, History, Operation, Value};
+use labrys_history::{EventRef, History, Operation, Value};
 use labrys_sort::SharedSort as _;
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -123,7 +123,10 @@ pub(crate) struct Nodes {
 }
 
 /// Returns the first 200 expected exits, or unexpected ones, each with the name of its node.
-fn exits(history: &History, are_expected: bool) -> impl Iterator<Item = (&Event, String, bool)> {
+fn exits(
+    history: &History,
+    are_expected: bool,
+) -> impl Iterator<Item = (EventRef<'_>, String, bool)> {
     let exits = observations(history).filter_map(move |(event, seen)| {
         let Observation::Exit { node, expected, is_restarted, .. } = seen else { return None };
         (expected == are_expected).then_some((event, node, is_restarted))

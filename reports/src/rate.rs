@@ -1,6 +1,6 @@
 //! Plots throughput over time, by outcome and by function, with faults shaded. O(n).
 
-use labrys_history::{Operation, preloaded};
+use labrys_history::Operation;
 use labrys_sort::SharedSort as _;
 use plotters::coord::types::RangedCoordf64;
 
@@ -74,7 +74,7 @@ impl<'f> Rates<'f> {
         let window_s = window(facts);
         let duration_s = seconds_range(facts).end;
         let windows = (duration_s / window_s).round().max(1.0) as usize;
-        let window_of = preloaded(facts.operations.iter().copied()).map(|operation| {
+        let window_of = facts.operations.iter().map(|operation| {
             let end_s = seconds(operation.completion().time_ns()?);
             Some(((end_s / window_s) as usize).min(windows - 1) as u32)
         });

@@ -93,30 +93,27 @@ fn report(change_bytes: isize) {
 }
 
 #[allow(unsafe_code, reason = "an allocator has no safe form")]
+// The methods are not `#[inline]`: they would be compiled with the program, for size.
 // SAFETY: Each method passes its arguments on to `System`. Counting neither allocates nor panics.
 unsafe impl GlobalAlloc for Allocator {
-    #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(cost_bytes(layout.size()));
         // SAFETY: The caller's guarantees are those that `System` needs.
         unsafe { System.alloc(layout) }
     }
 
-    #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         count(cost_bytes(layout.size()));
         // SAFETY: As in `alloc`.
         unsafe { System.alloc_zeroed(layout) }
     }
 
-    #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
         count(cost_bytes(new_size) - cost_bytes(layout.size()));
         // SAFETY: As in `alloc`. `System` has allocated the block.
         unsafe { System.realloc(block, layout, new_size) }
     }
 
-    #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         count(-cost_bytes(layout.size()));
         // SAFETY: As in `realloc`.

@@ -2,7 +2,7 @@
 //! and invalid together with the others, and the reverse, so only the user can say which.
 
 use labrys_checker::CheckSpec;
-use labrys_history::{Event, Format, History, Process, ReadError};
+use labrys_history::{EventRef, Format, History, Process, ReadError};
 
 use crate::files::{Found, Origin};
 use crate::read::{Parsed, read};
@@ -51,7 +51,7 @@ fn may_be_part(found: &Found, spec: &CheckSpec) -> Option<bool> {
 fn is_whole_test(history: &History, format: Format) -> bool {
     match format {
         Format::JepsenLog | Format::Awdit | Format::Plume => true,
-        Format::JsonLines => history.events().iter().any(Event::marks_run),
+        Format::JsonLines => history.events().iter().any(EventRef::marks_run),
         Format::Edn => begins_like_jepsen(history),
         Format::Json | Format::Csv | Format::Porcupine => false,
     }
@@ -61,7 +61,7 @@ fn is_whole_test(history: &History, format: Format) -> bool {
 fn begins_like_jepsen(history: &History) -> bool {
     const DAY_NS: u64 = 86_400_000_000_000;
     let events = history.events();
-    let clients = || events.iter().map(|event| &event.process).filter(|one| one.is_client());
+    let clients = || events.iter().map(|event| event.process).filter(|one| one.is_client());
     // Without an index, small times may be the seconds or milliseconds of a host's own clock.
     (history.source().is_indexed || history.source().untimed > 0)
         && events.first().is_some_and(|first| first.index == 0 && first.time_ns < DAY_NS)

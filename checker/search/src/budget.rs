@@ -251,18 +251,21 @@ impl Pulse {
 /// One search's share of the meter's memory. Released on drop.
 pub struct Account<'m> {
     meter: &'m Meter<'m>,
-    is_wanted: &'m dyn Fn(u64) -> bool,
+    is_wanted: &'m dyn Fn(u64, u32) -> bool,
     held_bytes: usize,
     peak_bytes: usize,
 }
 
 impl<'m> Account<'m> {
     pub fn open(meter: &'m Meter<'m>) -> Account<'m> {
-        Account::while_wanted(meter, &|_| true)
+        Account::while_wanted(meter, &|_, _| true)
     }
 
     /// Opens an account whose [`Account::report`] fails once `is_wanted` returns `false`.
-    pub fn while_wanted(meter: &'m Meter<'m>, is_wanted: &'m dyn Fn(u64) -> bool) -> Account<'m> {
+    pub fn while_wanted(
+        meter: &'m Meter<'m>,
+        is_wanted: &'m dyn Fn(u64, u32) -> bool,
+    ) -> Account<'m> {
         Account { meter, is_wanted, held_bytes: 0, peak_bytes: 0 }
     }
 
@@ -282,9 +285,10 @@ impl<'m> Account<'m> {
         self.meter.check_memory(0)
     }
 
-    /// Reports the work since the last report, in steps. Fails if the search is no longer wanted.
-    pub fn report(&self, work: u64) -> Result<(), Exhausted> {
-        if (self.is_wanted)(work) { Ok(()) } else { Err(Exhausted::Decided) }
+    /// Reports the work since the last report, in steps, and the `furthest` level so far. Fails if
+    /// the search is no longer wanted.
+    pub fn report(&self, work: u64, furthest: u32) -> Result<(), Exhausted> {
+        if (self.is_wanted)(work, furthest) { Ok(()) } else { Err(Exhausted::Decided) }
     }
 
     pub fn peak_bytes(&self) -> usize {

@@ -14,7 +14,8 @@
 //! - `best_first` is the search for models that declare nothing, and for many crashed operations.
 //! - [`search`] is the depth-first search, with the proof that its pruning is complete.
 //! - [`breadth`] is the breadth-first search; [`frontier`] and [`path`] are its data structures.
-//! - [`race`] interleaves those two; [`domain`] exploits small state spaces.
+//! - [`race`] interleaves those two; [`domain`] exploits small state spaces. `headway` tells when
+//!   a search needs such help.
 //! - `refine` gets an exact answer from searches that track only some crashed operations.
 //! - [`turns`] schedules the partitions of a history, and [`order`] checks an order against real
 //!   time.
@@ -35,6 +36,7 @@ mod difference;
 pub mod domain;
 pub mod frontier;
 mod guided;
+mod headway;
 mod independence;
 mod interval;
 mod lane;

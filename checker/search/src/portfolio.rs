@@ -20,12 +20,14 @@
 //! algorithm stays within the memory limit.
 //!
 //! For a well-known data type ([`Machine::is_well_known`]) the main lane nearly always wins, so
-//! the others get only a few steps for 64 of its own.
+//! the others get only a few steps for 64 of its own, and none while it gets through a long
+//! history ([`Headway`]).
 
 use std::cell::RefCell;
 
 use crate::budget::{Exhausted, Meter, Pace};
 use crate::guided;
+use crate::headway::Headway;
 use crate::independence::{Finding, Independence, find_breach};
 use crate::lane::{Kind, Lane, Refutation, Rival};
 use crate::machine::Machine;
@@ -133,6 +135,8 @@ struct Rivals<'p> {
     lanes: Vec<Lane<'p>>,
     /// The lanes in `shares.joining` have not joined yet.
     shares: Shares,
+    /// How the main lane is doing, while it runs.
+    main: Option<Headway>,
     out_of_memory: Option<Exhausted>,
     /// The work that the main lane has done, or could have done.
     clock: u64,
@@ -171,6 +175,7 @@ impl<'p> Rivals<'p> {
                 .map(|&(kind, share)| Lane::new(kind, share, meter))
                 .collect(),
             shares,
+            main: None,
             out_of_memory: None,
             clock: 0,
             limit: turn.steps,
@@ -197,9 +202,15 @@ impl<'p> Rivals<'p> {
     fn beside_main(self, steps: u64) -> Solved {
         let Rivals { model, problem, meter, .. } = self;
         let rivals = RefCell::new(self);
-        let turn = Turn { steps, is_wanted: &|work| rivals.borrow_mut().advance(work) };
+        let is_wanted = |work, furthest| {
+            let mut rivals = rivals.borrow_mut();
+            rivals.main.get_or_insert_with(|| Headway::on(problem)).add(work, furthest);
+            rivals.advance(work)
+        };
+        let turn = Turn { steps, is_wanted: &is_wanted };
         let main = refine(model, problem, Algorithm::General, meter, turn);
         let mut rivals = rivals.into_inner();
+        rivals.main = None;
         rivals.furthest = rivals.furthest.max(main.furthest);
         rivals.peak_bytes = rivals.peak_bytes.max(main.peak_bytes);
         // A bound proves a violation without showing where it begins. If only the turn is over, the
@@ -246,7 +257,7 @@ impl<'p> Rivals<'p> {
     }
 
     fn catch_up(&mut self, work: u64) -> Result<Option<Found>, Exhausted> {
-        if !(self.turn.is_wanted)(work) {
+        if !(self.turn.is_wanted)(work, self.furthest) {
             return Err(Exhausted::Decided);
         }
         if self.clock >= self.limit {
@@ -286,6 +297,10 @@ impl<'p> Rivals<'p> {
         } else {
             EASY_PACE.0 * u64::from(self.furthest) + EASY_PACE.1
         };
+        let is_main_getting_through = self.main.as_ref().is_some_and(|main| !main.is_stuck());
+        if model.is_well_known() && self.clock > joins_at && is_main_getting_through {
+            return;
+        }
         if self.clock > joins_at && !model.is_fragile() {
             let joining = std::mem::take(&mut self.shares.joining).iter();
             self.lanes.extend(joining.map(|&(kind, share)| Lane::new(kind, share, meter)));

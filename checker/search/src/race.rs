@@ -1,9 +1,9 @@
 //! Interleaves the depth-first and the breadth-first search.
 //!
 //! The searches alternate in turns of growing length, so the total cost is little more than twice
-//! that of the faster one. Turns are counted in steps, not time: the same search wins on every
-//! machine, with the same evidence. Two threads would gain at most a factor of two and make the
-//! evidence nondeterministic.
+//! that of the faster one. A search that is getting through the history keeps its turn. Turns are
+//! counted in steps, not time: the same search wins on every machine, with the same evidence. Two
+//! threads would gain at most a factor of two and make the evidence nondeterministic.
 //!
 //! The depth-first search is fast when there are many linearizations. The breadth-first search does
 //! not suffer from a bad early choice, and its memory depends on the concurrency rather than the
@@ -14,6 +14,7 @@ use super::domain::{self, furthest_level};
 use super::problem::Problem;
 use super::search::{Found, Search, Taken};
 use crate::budget::{Account, Exhausted, Meter};
+use crate::headway::Headway;
 use crate::independence::Finding;
 use crate::machine::Machine;
 
@@ -44,9 +45,9 @@ pub enum Algorithm {
 pub struct Turn<'w> {
     /// Maximum number of configurations entered and steps tried.
     pub steps: u64,
-    /// Polled periodically with the work since the last poll; the search stops when it returns
-    /// `false`.
-    pub is_wanted: &'w dyn Fn(u64) -> bool,
+    /// Polled periodically with the work since the last poll, and the furthest level so far. The
+    /// search stops when it returns `false`.
+    pub is_wanted: &'w dyn Fn(u64, u32) -> bool,
 }
 
 impl<'w> Turn<'w> {
@@ -55,7 +56,7 @@ impl<'w> Turn<'w> {
 
     /// Returns a turn that only a step limit ends.
     pub const fn of(steps: u64) -> Turn<'static> {
-        Turn { steps, is_wanted: &|_| true }
+        Turn { steps, is_wanted: &|_, _| true }
     }
 
     /// Opens a memory account that also polls `is_wanted`.
@@ -75,6 +76,8 @@ impl<'w> Turn<'w> {
 /// The pair (a, b) sets the length of the first turn: a × the number of completed operations + b
 /// configurations.
 const FIRST_TURN: (u64, u64) = (4, 10_000);
+/// The steps between two looks at the headway of a search.
+const SLICE: u64 = 1 << 12;
 /// Step limit for finding an order that reaches a level known to be an upper bound.
 const STEPS_TO_KNOWN_LEVEL: u64 = 1 << 19;
 
@@ -190,6 +193,26 @@ struct Lane<'r> {
     account: Account<'r>,
 }
 
+impl Lane<'_> {
+    /// Runs for `turn` steps, and beyond them until it is stuck, but for no more than `left`.
+    /// Returns `None` if the search has not finished.
+    fn take_turn(&mut self, turn: u64, left: u64, problem: &Problem) -> Option<Found> {
+        let mut headway = Headway::on(problem);
+        let mut spent = 0;
+        while spent < left && (spent < turn || !headway.is_stuck()) {
+            let end = if spent < turn { turn.min(left) } else { left };
+            let before = self.runner.steps();
+            if let Some(found) = self.runner.run(SLICE.min(end - spent), &mut self.account) {
+                return Some(found);
+            }
+            let steps = self.runner.steps() - before;
+            headway.add(steps, self.runner.furthest());
+            spent += steps;
+        }
+        None
+    }
+}
+
 /// The inputs of a race, which stay the same when it restarts with a bound.
 #[derive(Clone, Copy)]
 pub(crate) struct Race<'r> {
@@ -207,7 +230,7 @@ pub(crate) fn run(race: Race<'_>, bound: Option<u32>, limit: Turn<'_>) -> Solved
     debug_assert_eq!(counted.len(), problem.groups.len());
     // Exploring the state space takes steps of the model too. If the search is no longer wanted,
     // its next poll finds that out.
-    let announce_domain = || (limit.is_wanted)(domain::max_steps(&problem.calls));
+    let announce_domain = || (limit.is_wanted)(domain::max_steps(&problem.calls), 0);
     let breadth_first = || {
         if announce_domain() {
             breadth_first(model, problem, counted, bound, limit.account(meter))
@@ -249,7 +272,7 @@ pub(crate) fn run(race: Race<'_>, bound: Option<u32>, limit: Turn<'_>) -> Solved
         let left = limit.after(spent).steps;
         let found = match left {
             0 => Some(Found::GivenUp(Exhausted::Steps)),
-            _ => lane.runner.run(turn.min(left), &mut lane.account),
+            _ => lane.take_turn(turn, left, problem),
         };
         furthest = furthest.max(lane.runner.furthest());
         peak_bytes = peak_bytes.max(meter.held_bytes());

@@ -320,7 +320,7 @@ impl<'p> Search<'p> {
         self.next_check_at_work = self.compiled.work + moves * WORK_PER_STEP;
         account.set(self.bytes())?;
         let work = self.configurations + self.compiled.steps;
-        account.report(work - std::mem::replace(&mut self.reported, work))
+        account.report(work - std::mem::replace(&mut self.reported, work), self.furthest)
     }
 
     /// Takes `step`, which only the root lacks. Pushes a frame for the new configuration, and

@@ -59,7 +59,7 @@ impl Turns<'_> {
                     let steps = first_turn(sizes[open[rank]], is_well_known).saturating_mul(factor);
                     let steps = if open.len() == 1 { u64::MAX } else { steps };
                     let Some(verdict) =
-                        check(open[rank], Turn { steps, is_wanted: &|_| is_wanted(rank) })
+                        check(open[rank], Turn { steps, is_wanted: &|_, _| is_wanted(rank) })
                     else {
                         continue;
                     };

@@ -4,7 +4,7 @@
 //! different. That is all that a model needs if it only compares values for equality. One that
 //! orders, joins or parses texts would judge the masks instead.
 
-use labrys_history::{Event, EventKind, History, Value};
+use labrys_history::{EventKind, EventRef, History, Value};
 
 use super::question::{Judge, Question};
 use crate::ModelId;
@@ -18,16 +18,15 @@ pub(super) fn doubt(history: &History, question: &Question) -> Option<String> {
     let operations = || history.events().iter().filter(|event| event.process.is_client());
     let masked = match &question.judge {
         Judge::BuiltIn(model, _) if reads_texts(model, operations()) => {
-            operations().find(|event| has_masked_data(event))
+            operations().find(|event| has_masked_data(*event))
         }
         Judge::BuiltIn(..) => None,
         // Such a model gets errors only as the reason why an outcome is unknown.
         Judge::Own(_, own) if own.iter().all(|checker| checker.skips_failed_operations()) => {
-            operations().find(|event| event.kind != EventKind::Fail && has_masked_data(event))
+            operations().find(|event| event.kind != EventKind::Fail && has_masked_data(*event))
         }
-        Judge::Own(..) => {
-            operations().find(|event| has_masked_data(event) || event.error().is_some_and(has_mask))
-        }
+        Judge::Own(..) => operations()
+            .find(|event| has_masked_data(*event) || event.error().is_some_and(has_mask)),
     }?;
     Some(format!(
         "event {} has a mask in place of a secret or of the password of a URL, and the model may \
@@ -39,18 +38,21 @@ pub(super) fn doubt(history: &History, question: &Question) -> Option<String> {
 
 /// Returns whether a built-in model does more with the texts of `operations` than to compare them
 /// for equality.
-fn reads_texts<'h>(model: &Declaration, mut operations: impl Iterator<Item = &'h Event>) -> bool {
+fn reads_texts<'h>(
+    model: &Declaration,
+    mut operations: impl Iterator<Item = EventRef<'h>>,
+) -> bool {
     let is = |id: ModelId| std::ptr::eq(id.declaration(), model);
     if is(ModelId::Kv) {
         let is_append = |text: &str| text == "append";
-        return operations.any(|event| is_append(&event.f) || has_text(&event.value, &is_append));
+        return operations.any(|event| is_append(event.f) || has_text(event.value, &is_append));
     }
     is(ModelId::OrderedKv) || is(ModelId::PriorityQueue) || is(ModelId::MonotonicIds)
 }
 
-fn has_masked_data(event: &Event) -> bool {
+fn has_masked_data(event: EventRef<'_>) -> bool {
     let fields = event.extra().iter().filter(|(name, _)| name != "node").map(|(_, value)| value);
-    event.key.iter().chain([&event.value]).chain(fields).any(has_mask)
+    event.key.into_iter().chain([event.value]).chain(fields).any(has_mask)
 }
 
 fn has_mask(value: &Value) -> bool {

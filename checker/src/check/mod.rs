@@ -18,7 +18,7 @@ mod vacuity;
 
 use std::time::Duration;
 
-use labrys_history::{Event, History, Process};
+use labrys_history::{EventRef, History, Process};
 
 use crate::builtin::declaration::{Declaration, Mode};
 use crate::run::coverage;
@@ -182,7 +182,7 @@ fn check_without_clients(
 /// Returns whether the harness or the simulator recorded `history`.
 #[must_use]
 pub fn is_run(history: &History, spec: &CheckSpec) -> bool {
-    spec.run.is_some() || history.named(Process::OBSERVER).any(Event::marks_run)
+    spec.run.is_some() || history.named(Process::OBSERVER).any(EventRef::marks_run)
 }
 
 fn has_operations(history: &History) -> bool {

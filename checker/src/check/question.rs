@@ -117,8 +117,7 @@ impl Question {
     /// Returns whether there are operations, and all of them are transactions.
     #[must_use]
     pub fn are_transactions(history: &History) -> bool {
-        let mut operations = history.each_operation();
-        operations.len() > 0 && operations.all(|operation| operation.f() == "txn")
+        matches!(history.functions(), [only] if only == "txn")
     }
 
     pub(super) fn own_checkers(&self) -> &[Arc<dyn Checker>] {

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use labrys_history::{Event, EventKind, FOUND, History, MicroOp, NULL_WORDS, Value, is_read};
+use labrys_history::{EventKind, EventRef, FOUND, History, MicroOp, NULL_WORDS, Value, is_read};
 
 use crate::types::model::elements;
 use crate::types::spec::{CheckSpec, Compare, NilRead};
@@ -22,15 +22,8 @@ pub fn under<'h>(history: &'h History, spec: &CheckSpec) -> Cow<'h, History> {
 }
 
 /// Returns the events of the clients.
-pub fn client_events(history: &History) -> impl Iterator<Item = &Event> {
+pub fn client_events(history: &History) -> impl Iterator<Item = EventRef<'_>> {
     history.events().iter().filter(|event| event.process.is_client())
-}
-
-/// Returns a copy of the history, with `rewrite` applied to the events of the clients.
-pub fn rewritten(history: &History, rewrite: impl Fn(&mut Event)) -> History {
-    let mut events = history.events().to_vec();
-    events.iter_mut().filter(|event| event.process.is_client()).for_each(rewrite);
-    history.with_events(events)
 }
 
 fn is_nil_read(step: &MicroOp<'_>) -> bool {
@@ -39,16 +32,16 @@ fn is_nil_read(step: &MicroOp<'_>) -> bool {
 
 /// Returns whether `event` completes a read with nil, and does not say explicitly that the key is
 /// absent.
-fn reads_nil(event: &Event) -> bool {
+fn reads_nil(event: EventRef<'_>) -> bool {
     let is_nil = || {
         event.value.is_nil()
             || event.key.is_none() && matches!(event.value.as_sequence(), Some([_, Value::Nil]))
     };
-    event.kind == EventKind::Ok && is_read(&event.f) && is_nil() && event.field(FOUND).is_none()
+    event.kind == EventKind::Ok && is_read(event.f) && is_nil() && event.field(FOUND).is_none()
 }
 
-fn is_committed_transaction(event: &Event) -> bool {
-    event.kind == EventKind::Ok && &*event.f == "txn"
+fn is_committed_transaction(event: EventRef<'_>) -> bool {
+    event.kind == EventKind::Ok && event.f == "txn"
 }
 
 /// Returns whether [`NilRead::Any`] changes anything.
@@ -57,17 +50,20 @@ pub fn has_nil_reads(history: &History) -> bool {
     client_events(history).any(|event| {
         reads_nil(event)
             || is_committed_transaction(event)
-                && MicroOp::all_in(&event.value).any(|step| is_nil_read(&step))
+                && MicroOp::all_in(event.value).any(|step| is_nil_read(&step))
     })
 }
 
 /// Returns a copy of the history in which reads of nil have no result, so that they match any
 /// state.
 fn without_nil_reads(history: &History) -> History {
-    rewritten(history, |event| {
-        if reads_nil(event) {
+    let is_changed = |event: EventRef<'_>| {
+        event.process.is_client() && (reads_nil(event) || is_committed_transaction(event))
+    };
+    history.rewritten(is_changed, |event| {
+        if is_read(&event.f) {
             event.kind = EventKind::Info;
-        } else if is_committed_transaction(event) {
+        } else {
             let steps = event.value.as_sequence().unwrap_or_default().iter();
             event.value = Value::Vector(
                 steps
@@ -124,22 +120,24 @@ pub(super) fn has_numbers(history: &History) -> bool {
         matches!(value, Value::Int(_) | Value::BigInt(_))
             || elements(value).is_some_and(|elements| elements.iter().any(has_number))
     }
-    client_events(history)
-        .any(|event| has_number(&event.value) || event.key.as_ref().is_some_and(has_number))
+    client_events(history).any(|event| has_number(event.value) || event.key.is_some_and(has_number))
 }
 
 /// Returns the history with all keys and values in their canonical form.
 #[must_use]
 pub fn loosened(history: &History) -> History {
     // A value that is appended to a string must stay a string, even if it consists of digits.
-    let is_text = client_events(history).any(|event| &*event.f == "append")
+    let is_text = client_events(history).any(|event| event.f == "append")
         && !client_events(history).any(|event| event.value.as_sequence().is_some());
     let has_numbers = has_numbers(history);
-    rewritten(history, |event| {
-        event.key = event.key.as_ref().map(|key| loosen(key, has_numbers));
-        event.value = match &event.value {
-            Value::Int(number) if is_text => number.to_string().into(),
-            value => loosen(value, has_numbers && !is_text),
-        };
-    })
+    history.rewritten(
+        |event| event.process.is_client(),
+        |event| {
+            event.key = event.key.as_ref().map(|key| loosen(key, has_numbers));
+            event.value = match &event.value {
+                Value::Int(number) if is_text => number.to_string().into(),
+                value => loosen(value, has_numbers && !is_text),
+            };
+        },
+    )
 }

@@ -131,7 +131,7 @@ fn unobserved(history: &History, model: &Declaration) -> Option<String> {
         return Some("whether the lock was held when an acquire failed".to_owned());
     }
     let errors = failures
-        .filter(|event| model.reads_state(&event.f))
+        .filter(|event| model.reads_state(event.f))
         .filter_map(|event| event.error().map(code));
     let errors: BTreeSet<String> = errors.collect();
     (!errors.is_empty()).then(|| {
@@ -153,7 +153,7 @@ fn unanswered_reads(history: &History, spec: &CheckSpec, model: &Declaration) ->
     for event in history.events() {
         if event.kind == EventKind::Info
             && event.process.is_client()
-            && model.reads_state(&event.f)
+            && model.reads_state(event.f)
             && event.error().and_then(|error| spec.read.outcome(error)) != Some(Outcome::Info)
         {
             count += 1;

@@ -3,7 +3,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use labrys_history::{Notation, Operation, OrderBy, Process, Value, preloaded};
+use labrys_history::{Notation, Operation, OrderBy, Process, Value};
 use labrys_search::budget::Meter;
 use labrys_search::turns::Turns;
 use rustc_hash::FxHashMap;
@@ -59,7 +59,7 @@ fn split<'m>(
     let mut last: FxHashMap<(Option<Value>, &Process), u32> = FxHashMap::default();
     // That of the previous operation, which is often the same.
     let mut index = 0;
-    for operation in preloaded(operations.iter().copied()) {
+    for operation in operations {
         let key = model.partition(&operation);
         if parts.get(index).is_none_or(|previous| previous.key != key) {
             index = *index_of.entry(key).or_insert_with_key(|key| {

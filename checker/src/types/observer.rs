@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use labrys_history::faults::{RecordedFault, faults};
-use labrys_history::{Draft, Event, EventKind, History, Process, Value};
+use labrys_history::{Draft, EventKind, EventRef, History, Process, Value};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -338,18 +338,17 @@ impl Observation {
     ///
     /// # Errors
     /// [`CheckError::Convention`] if the event's `f` is known, but its value has another shape.
-    pub fn of(event: &Event) -> Result<Observation, CheckError> {
+    pub fn of(event: EventRef<'_>) -> Result<Observation, CheckError> {
         // Serde accepts an unknown tag only without content.
-        if let Ok(Observation::Other) = serde_json::from_value(json!({ "f": &*event.f })) {
+        if let Ok(Observation::Other) = serde_json::from_value(json!({ "f": event.f.as_str() })) {
             return Ok(Observation::Other);
         }
-        serde_json::from_value(json!({ "f": &*event.f, "value": to_json(&event.value) })).map_err(
-            |error| CheckError::Convention {
+        serde_json::from_value(json!({ "f": event.f.as_str(), "value": to_json(event.value) }))
+            .map_err(|error| CheckError::Convention {
                 event: event.index,
                 f: event.f.to_string(),
                 problem: error.to_string(),
-            },
-        )
+            })
     }
 }
 
@@ -382,14 +381,16 @@ fn to_json(value: &Value) -> Json {
 
 /// Returns the observations of a history, with their events. A malformed one becomes
 /// [`Observation::Other`]. O(n).
-pub fn observations(history: &History) -> impl Iterator<Item = (&Event, Observation)> {
+pub fn observations(history: &History) -> impl Iterator<Item = (EventRef<'_>, Observation)> {
     history
         .named(Process::OBSERVER)
         .map(|event| (event, Observation::of(event).unwrap_or(Observation::Other)))
 }
 
 /// Like [`observations`], for checkers: a malformed event is an input error, not a violation.
-pub(crate) fn well_formed(history: &History) -> Result<Vec<(&Event, Observation)>, CheckError> {
+pub(crate) fn well_formed(
+    history: &History,
+) -> Result<Vec<(EventRef<'_>, Observation)>, CheckError> {
     history.named(Process::OBSERVER).map(|event| Ok((event, Observation::of(event)?))).collect()
 }
 
@@ -406,7 +407,7 @@ pub fn groups(history: &History) -> BTreeMap<String, String> {
 }
 
 /// Returns the event that ends the wait for recovery, and how long that wait took, in milliseconds.
-pub(crate) fn recovery(history: &History) -> Option<(&Event, Option<u64>)> {
+pub(crate) fn recovery(history: &History) -> Option<(EventRef<'_>, Option<u64>)> {
     observations(history).find_map(|(event, seen)| {
         let Observation::Recovery { after_ms, .. } = seen else { return None };
         Some((event, after_ms))
@@ -433,6 +434,8 @@ pub fn applied_faults(history: &History) -> Vec<RecordedFault> {
 
 #[cfg(test)]
 mod tests {
+    use labrys_history::Event;
+
     use super::*;
 
     fn event(draft: Draft) -> Event {
@@ -458,19 +461,16 @@ mod tests {
             Observation::recovery(8, None),
             Observation::check_result("oracles", Validity::Unknown(UnknownKind::Limit), "why"),
         ] {
-            assert_eq!(Observation::of(&event(seen.draft())), Ok(seen));
+            assert_eq!(Observation::of((&event(seen.draft())).into()), Ok(seen));
         }
     }
 
     #[test]
     fn an_unknown_event_is_ignored_and_a_malformed_one_is_an_error() {
         let of = |f: &str| {
-            Observation::of(&event(Draft::new(
-                Process::observer(),
-                EventKind::Info,
-                f,
-                Value::Int(1),
-            )))
+            Observation::of(
+                (&event(Draft::new(Process::observer(), EventKind::Info, f, Value::Int(1)))).into(),
+            )
         };
         assert_eq!(of("weather"), Ok(Observation::Other));
         assert!(matches!(of("leader"), Err(CheckError::Convention { .. })));

@@ -137,7 +137,7 @@ fn an_invalid_partition_outweighs_an_undecided_one() {
     let hard_events = hard();
     let bad_read = Op { key: 1, call: Call::Read(9), invoked: 0, completed: Some(1) };
     let (bad, _) = history_of(&[bad_read]);
-    let mut events: Vec<_> = bad.events().iter().chain(hard_events.events()).cloned().collect();
+    let mut events: Vec<_> = [bad.events().to_vec(), hard_events.events().to_vec()].concat();
     for (index, event) in events.iter_mut().enumerate() {
         event.index = index as u64;
     }

@@ -7,7 +7,7 @@ use labrys_checker::coverage::{self, Coverage, Gap};
 use labrys_checker::observer::{Observation, Planned, RequestedFaults};
 use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity};
 use labrys_checker::{CheckError, CheckSpec, Checker, Context};
-use labrys_history::{Draft, Event, EventKind, History, Process, Value};
+use labrys_history::{Draft, Event, EventKind, EventRef, History, Process, Value};
 use labrys_import::{check, check_with};
 use labrys_synthetic::in_order;
 
@@ -343,7 +343,7 @@ impl Checker for ReturnsSeven {
     }
 
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
-        let is_wrong = |event: &Event| &*event.f == self.0 && event.value != Value::Int(7);
+        let is_wrong = |event: EventRef<'_>| event.f == self.0 && *event.value != Value::Int(7);
         let validity =
             if history.events().iter().any(is_wrong) { Validity::Invalid } else { Validity::Valid };
         Ok(CheckVerdict::new("mine", validity, String::new(), Vec::new()))

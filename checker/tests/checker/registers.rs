@@ -17,7 +17,7 @@ fn meaning(history: &History) -> Result<Meaning<RegisterCall>, ModelError> {
 
 /// Parses a history and applies `changed` to its second event.
 fn with_completion(text: &str, changed: impl FnOnce(Event) -> Event) -> History {
-    let mut events = mini::history(text).into_events();
+    let mut events = mini::history(text).events().to_vec();
     let completion = changed(events.remove(1));
     events.push(completion);
     History::from_validated(events)

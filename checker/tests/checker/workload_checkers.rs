@@ -441,7 +441,7 @@ fn the_checker_is_detected_from_the_arguments() {
     let history = History::from_validated(vec![insertion]);
     assert_eq!(detected(&history), "write-skew");
     // With `remove-min`, the history is that of a priority queue whose elements happen to be pairs.
-    let mut events = history.into_events();
+    let mut events = history.events().to_vec();
     events.push(Event::new(1, 1, Process::Client(1), EventKind::Invoke, "remove-min", Value::Nil));
     assert_eq!(detected(&History::from_validated(events)), "priority-queue");
 }

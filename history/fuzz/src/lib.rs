@@ -120,8 +120,8 @@ pub fn preserved_by(format: Format, history: &History) -> History {
 
     if format == Format::Edn {
         for event in events.iter_mut() {
-            event.value =
-                labrys_history::with_keywords(event).unwrap_or_else(|| event.value.clone());
+            event.value = labrys_history::with_keywords((&*event).into())
+                .unwrap_or_else(|| event.value.clone());
         }
     }
     History::from_validated(events)

@@ -38,7 +38,7 @@ pub(super) const fn is_blank(byte: u8) -> bool {
 /// Parses a leading integer of at most 18 digits without a leading zero, and returns it with its
 /// length in bytes. This is a fast path: if it returns `None`, the caller falls back to [`atom`].
 #[inline]
-pub(super) fn plain_integer(text: &[u8]) -> Option<(i64, usize)> {
+pub(crate) fn plain_integer(text: &[u8]) -> Option<(i64, usize)> {
     let mut number = 0;
     let mut length = 0;
     for digit in text.iter().take(18).take_while(|byte| byte.is_ascii_digit()) {

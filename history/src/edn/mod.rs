@@ -26,6 +26,7 @@ mod operations;
 mod parser;
 mod write;
 
+pub(crate) use atom::plain_integer;
 pub(crate) use operations::{is_observation, read_operations};
 pub(crate) use parser::Parser;
 pub use write::with_keywords;

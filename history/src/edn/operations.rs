@@ -4,12 +4,13 @@ use memchr::memchr;
 
 use super::field;
 use super::parser::Parser;
+use crate::batch::Batch;
 use crate::diagnostic::{Diagnostic, visible};
 use crate::document::{SCAN_BYTES, Span, valid_start};
 use crate::event::{process, unsigned};
 use crate::foreign::{ForeignEvent, Recorded};
 use crate::names::Names;
-use crate::parts::{Part, Place, read_items};
+use crate::parts::{Parsed, Part, Place, read_items};
 use crate::times::{self, Time};
 use crate::{EventKind, MAX_DEPTH, Process, Text, Value};
 
@@ -17,12 +18,13 @@ use crate::{EventKind, MAX_DEPTH, Process, Text, Value};
 /// values that are already at the limit.
 const VALUE_DEPTH: usize = MAX_DEPTH + 1;
 
-/// Returns the operations of `text` with their byte offsets, up to the first error.
-/// A long text is read in parallel, in parts of about `part_bytes`.
+/// Parses the operations of `text`, up to the first error. A long text is read in parallel, in parts
+/// of about `part_bytes`, each into a new `batch`.
 pub(crate) fn read_operations(
     text: Span<'_>,
     part_bytes: usize,
-) -> impl Iterator<Item = Result<(usize, ForeignEvent), Diagnostic>> {
+    batch: impl Fn() -> Batch + Sync,
+) -> impl Iterator<Item = Parsed<Batch>> {
     let mut buffer = Vec::new();
     let head = valid_start(text.window(SCAN_BYTES, &mut buffer));
     let mut first = Operations::new(head, 0, Frame::Unknown);
@@ -36,7 +38,14 @@ pub(crate) fn read_operations(
     read_items(text, beginning, part_bytes, move |Place { window, start, end, is_first }| {
         let frame = if is_first { Frame::Unknown } else { frame };
         let operations = Operations::new(window, start, frame);
-        Part::read(operations, end, Operations::find_next, Operations::operation)
+        Part::read(
+            operations,
+            batch(),
+            end,
+            Operations::find_next,
+            Operations::operation,
+            Batch::push_event,
+        )
     })
 }
 
@@ -135,31 +144,32 @@ impl<'a> Operations<'a> {
         if self.parser.peek(MAX_DEPTH)? == b'}' {
             return Err(self.parser.unexpected(&format!("the value of the field :{name}")));
         }
-        if let Some(position) = FIELDS.iter().position(|field| *field == name) {
-            let bit = 1 << position;
-            if *seen & bit != 0 {
-                return Err(Diagnostic::new(start, "a duplicate field; expected each field once"));
-            }
-            *seen |= bit;
+        let Some(field) = Field::named(name) else {
+            event.extra.push((self.names.intern(name), self.parser.value(MAX_DEPTH)?));
+            return Ok(());
+        };
+        let bit = 1 << field as u16;
+        if *seen & bit != 0 {
+            return Err(Diagnostic::new(start, "a duplicate field; expected each field once"));
         }
-        match name {
-            "type" => event.kind = Some(self.kind()?),
-            "f" => event.f = self.function()?,
-            "process" => event.process = self.process()?,
-            "index" => event.index = self.index()?,
-            "time" => event.time = self.time()?,
-            "value" => {
+        *seen |= bit;
+        match field {
+            Field::Type => event.kind = Some(self.kind()?),
+            Field::F => event.f = self.function()?,
+            Field::Process => event.process = self.process()?,
+            Field::Index => event.index = self.index()?,
+            Field::Time => event.time = self.time()?,
+            Field::Value => {
                 event.value = self.parser.value(VALUE_DEPTH)?;
                 event.recorded = Recorded::value(true);
                 self.omission = self.parser.omission_since(start);
             }
-            "error" => event.error = Some(self.parser.value(MAX_DEPTH)?),
-            "key" => event.key = Some(self.parser.value(MAX_DEPTH)?),
-            field::INDEPENDENT => {
+            Field::Error => event.error = Some(self.parser.value(MAX_DEPTH)?),
+            Field::Key => event.key = Some(self.parser.value(MAX_DEPTH)?),
+            Field::Independent => {
                 event.independent = self.parser.value(MAX_DEPTH)? == Value::Bool(true)
             }
-            field::EXTRA => self.escaped_extra(event)?,
-            _ => event.extra.push((self.names.intern(name), self.parser.value(MAX_DEPTH)?)),
+            Field::Extra => self.escaped_extra(event)?,
         }
         Ok(())
     }
@@ -249,19 +259,39 @@ pub(crate) fn is_observation(process: Option<&Process>, kind: Option<EventKind>)
     kind == Some(EventKind::Ok) && process.is_none_or(Process::is_client)
 }
 
-/// The standard fields of an operation.
-pub(super) const FIELDS: [&str; 10] = [
-    "type",
-    "f",
-    "process",
-    "index",
-    "time",
-    "value",
-    "error",
-    "key",
-    field::INDEPENDENT,
-    field::EXTRA,
-];
+/// A standard field of an operation.
+#[derive(Clone, Copy)]
+pub(super) enum Field {
+    Type,
+    F,
+    Process,
+    Index,
+    Time,
+    Value,
+    Error,
+    Key,
+    Independent,
+    Extra,
+}
+
+impl Field {
+    #[inline]
+    pub(super) fn named(name: &str) -> Option<Field> {
+        Some(match name {
+            "type" => Field::Type,
+            "f" => Field::F,
+            "process" => Field::Process,
+            "index" => Field::Index,
+            "time" => Field::Time,
+            "value" => Field::Value,
+            "error" => Field::Error,
+            "key" => Field::Key,
+            field::INDEPENDENT => Field::Independent,
+            field::EXTRA => Field::Extra,
+            _ => return None,
+        })
+    }
+}
 
 #[cfg(test)]
 mod tests {
@@ -272,16 +302,19 @@ mod tests {
     /// Reads a text in parts of about `part_bytes`, and formats the result.
     fn read(text: &str, part_bytes: usize) -> String {
         let document = Document::from(text.as_bytes().to_vec());
-        format!("{:?}", read_operations(document.all(), part_bytes).collect::<Vec<_>>())
+        let mut all = Batch::default();
+        let end = read_operations(document.all(), part_bytes, Batch::default)
+            .try_for_each(|Parsed { base, items, end }| all.append(items, base).and(end));
+        format!("{:?} {end:?}", all.raw)
     }
 
     #[test]
     fn parallel_and_sequential_parsing_give_the_same_operations_and_errors() {
         // Nested maps, discards, comments and strings here look like the start of an operation, so
         // some guessed starts are wrong.
-        let operations = "{:index 0 :type :invoke}\n{:index 1 :value [{:index 2 :type :ok}]}\n\
-            {:index 3 :f :read}\n#_\n{:index 4}\n\
-            ; {:index 5}\n{:index 6 :error \"\n{:index 7}\"}\n{:index 8}";
+        let operations = "{:index 0 :type :invoke}\n{:index 1 :type :ok :value [{:index 2 :type :ok}]}\n\
+            {:index 3 :type :ok :f :read}\n#_\n{:index 4}\n\
+            ; {:index 5}\n{:index 6 :type :ok :error \"\n{:index 7}\"}\n{:index 8 :type :ok}";
         for (open, close) in
             [("", ""), ("[", "]"), ("; a list\n(", ")"), ("#_ 1 [", "] #_ 2"), ("[", "")]
         {
@@ -308,6 +341,10 @@ mod tests {
         let text = "{:index 0 :type :ok}\n".repeat(9);
         assert_eq!(probable_starts(text.as_bytes(), 42, b"{:index"), [42, 84, 126, 168]);
         let document = Document::from(text.into_bytes());
-        assert_eq!(read_operations(document.all(), 42).filter(Result::is_ok).count(), 9);
+        let parts = read_operations(document.all(), 42, Batch::default);
+        assert_eq!(
+            parts.map(|part| part.items.raw.events.len()).collect::<Vec<_>>(),
+            [2, 2, 2, 2, 1]
+        );
     }
 }

@@ -2,10 +2,10 @@
 
 use std::fmt::{self, Write};
 
-use super::operations::FIELDS;
+use super::operations::Field;
 use super::{NAMED_CHARS, atom, field, tag};
 use crate::decimal::shortest;
-use crate::{Event, Process, Text, Value};
+use crate::{EventRef, Process, Text, Value};
 
 /// Writes `value` so that it round-trips.
 pub(crate) fn write_value(out: &mut impl Write, value: &Value) -> fmt::Result {
@@ -35,18 +35,18 @@ pub(crate) fn write_value(out: &mut impl Write, value: &Value) -> fmt::Result {
 }
 
 /// Writes `event` as a Jepsen operation map.
-pub(crate) fn write_event(out: &mut impl Write, event: &Event) -> fmt::Result {
+pub(crate) fn write_event(out: &mut impl Write, event: EventRef<'_>) -> fmt::Result {
     write!(out, "{{:index {}, :type :{}, :process ", event.index, event.kind)?;
-    match &event.process {
+    match event.process {
         Process::Client(number) => write!(out, "{number}")?,
         Process::Named(name) => write_name(out, name)?,
     }
     out.write_str(", :f ")?;
-    write_name(out, &event.f)?;
+    write_name(out, event.f)?;
     out.write_str(", :value ")?;
     let transaction = with_keywords(event);
-    let value = transaction.as_ref().unwrap_or(&event.value);
-    match &event.key {
+    let value = transaction.as_ref().unwrap_or(event.value);
+    match event.key {
         None => write_value(out, value)?,
         Some(key) => write_pair(out, key, value)?,
     }
@@ -65,8 +65,8 @@ pub(crate) fn write_event(out: &mut impl Write, event: &Event) -> fmt::Result {
 /// Returns the value of a transaction with its micro-operations named by keywords, or `None` if no
 /// name needs to change. Elle needs keywords: it rejects `["r" 1 nil]`.
 #[must_use]
-pub fn with_keywords(event: &Event) -> Option<Value> {
-    let (Value::Vector(steps), "txn") = (&event.value, &*event.f) else { return None };
+pub fn with_keywords(event: EventRef<'_>) -> Option<Value> {
+    let (Value::Vector(steps), "txn") = (event.value, event.f.as_str()) else { return None };
     let renamed = |step: &Value| {
         let Value::Vector(step) = step else { return None };
         let [Value::String(name), rest @ ..] = &step[..] else { return None };
@@ -84,7 +84,7 @@ pub fn with_keywords(event: &Event) -> Option<Value> {
 
 /// Returns whether an extra field can be written directly in the operation map.
 fn can_write_inline(name: &str) -> bool {
-    atom::is_keyword(name) && !name.starts_with(tag::PREFIX) && !FIELDS.contains(&name)
+    atom::is_keyword(name) && !name.starts_with(tag::PREFIX) && Field::named(name).is_none()
 }
 
 fn write_extra(out: &mut impl Write, extra: &[(Text, Value)]) -> fmt::Result {

@@ -2,7 +2,7 @@
 
 use super::family::Family;
 use super::jepsen;
-use crate::{Draft, Event, EventKind, Process, Value};
+use crate::{Draft, EventKind, EventRef, Process, Value};
 
 /// What a step does to its fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -143,8 +143,8 @@ impl FaultEvent {
     /// Reads an event of the nemesis, as far as it has our fields. One of another shape counts as
     /// absent.
     #[must_use]
-    pub fn read(event: &Event) -> FaultEvent {
-        let value = &event.value;
+    pub fn read(event: EventRef<'_>) -> FaultEvent {
+        let value = event.value;
         let get = |name| value.get(name).filter(|field| !field.is_nil());
         let list = |name| get(name).and_then(Value::as_sequence).unwrap_or_default();
         let pairs = |name| {
@@ -162,7 +162,7 @@ impl FaultEvent {
                 Some("complete") => Some(Phase::Complete),
                 _ => None,
             },
-            family: jepsen::family(&event.f),
+            family: jepsen::family(event.f),
             details: FaultDetails {
                 name: get("name").map(Value::unquoted),
                 within: get("within").and_then(number),

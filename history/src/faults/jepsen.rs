@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::event::{Action, FaultEvent, Phase};
 use super::family::Family;
-use crate::{Event, History, Process, Value};
+use crate::{EventRef, History, Process, Value};
 
 /// Returns the family of the fault with this name, ours or Jepsen's.
 pub(super) fn family(name: &str) -> Family {
@@ -37,20 +37,20 @@ pub(super) struct Context<'h> {
 
 impl<'h> Context<'h> {
     pub(super) fn of(history: &'h History) -> Context<'h> {
-        let functions = history.named(Process::NEMESIS).map(|event| words(&event.f)).collect();
+        let functions = history.named(Process::NEMESIS).map(|event| words(event.f)).collect();
         Context { functions, killed: BTreeSet::new(), invoked: None }
     }
 
     /// Adds what the next `event` says to `read`.
-    pub(super) fn interpret(&mut self, event: &'h Event, read: &mut FaultEvent) {
-        let is_complete = self.invoked.take() == Some(&event.f);
+    pub(super) fn interpret(&mut self, event: EventRef<'h>, read: &mut FaultEvent) {
+        let is_complete = self.invoked.take() == Some(event.f);
         if !is_complete {
-            self.invoked = Some(&event.f);
+            self.invoked = Some(event.f);
         }
-        let (verb, object) = words(&event.f);
+        let (verb, object) = words(event.f);
         let has = |verb| self.functions.contains(&(verb, object));
         let is_restart = has("kill") && (!has("stop") || self.killed.contains(object));
-        let named = |verb| event.f.replacen(words(&event.f).0, verb, 1);
+        let named = |verb| event.f.replacen(words(event.f).0, verb, 1);
         let started = if object.is_empty() { "nemesis" } else { object };
         let (action, family, name) = match verb {
             // Where nothing ever ends them, the history does not say how long they have lasted.
@@ -60,7 +60,7 @@ impl<'h> Context<'h> {
             "resume" => (Some(Action::Undo), Family::Pause, named("pause")),
             "start" => (Some(Action::Apply), family(started), started.to_owned()),
             "stop" => (Some(Action::Undo), family(started), started.to_owned()),
-            _ => (None, family(&event.f), event.f.to_string()),
+            _ => (None, family(event.f), event.f.to_string()),
         };
         if verb == "kill" {
             self.killed.insert(object);
@@ -77,9 +77,9 @@ impl<'h> Context<'h> {
         if read.details.what.is_empty() && !event.value.is_nil() {
             read.details.what = event.value.unquoted();
         }
-        read.details.cut.extend(grudge(&event.value));
+        read.details.cut.extend(grudge(event.value));
         // The result of a kill or a pause has an entry for each of its nodes.
-        if let Value::Map(results) = &event.value
+        if let Value::Map(results) = event.value
             && is_complete
             && matches!(family, Family::Kill | Family::Pause)
         {

@@ -7,9 +7,10 @@ use csv::{ReaderBuilder, StringRecord, Trim};
 use super::Format;
 use super::table::Table;
 use crate::diagnostic::{Diagnostic, visible};
+use crate::edn::plain_integer;
 use crate::json::parse_value;
 use crate::names::{Names, constant};
-use crate::read::Reader;
+use crate::reader::Reader;
 use crate::record::{Interpreter, Record, Role};
 use crate::value::without_colon;
 use crate::{Column, MAX_DEPTH, OpenCell, Value};
@@ -77,7 +78,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
         }
         check_shape(&row, &header, separator, offset)?;
         check_quotes(&row, separator, offset)?;
-        let mut error = |message| reader.refuse(offset, message);
+        let mut error = |message| reader.batch.refuse(offset, message);
         let mut record = Record::default();
         for (column, (name, cell)) in
             header.iter().map(without_colon).zip(trimmed(&row, &text[offset - start..])).enumerate()
@@ -100,7 +101,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
             }
             interpreter.add_bound(&mut record, name, binding, value).map_err(&mut error)?;
         }
-        reader.push_record(interpreter.interpret(&mut record), offset)?;
+        reader.batch.push_record(interpreter.interpret(&mut record), offset)?;
         let cell = row.iter().next_back().unwrap_or_default();
         widest_bytes = widest_bytes.max(cell.len());
         let end = start + table.position().byte() as usize;
@@ -221,6 +222,12 @@ fn diagnostic(error: &csv::Error, start: usize) -> Diagnostic {
 
 /// Parses a cell as JSON. An empty one is null, and anything else is a string.
 fn read_cell(cell: &str, names: &Names) -> Value {
+    // Most cells are integers, and a JSON parser takes several times as long to say so.
+    if let Some((number, length)) = plain_integer(cell.as_bytes())
+        && length == cell.len()
+    {
+        return Value::Int(number);
+    }
     let value = match cell {
         "" => Some(Value::Nil),
         "null" | "true" | "false" => parse_value(cell, names),

@@ -16,7 +16,7 @@ use crate::edn::{Parser, is_observation};
 use crate::event::process;
 use crate::foreign::{ForeignEvent, Recorded};
 use crate::names::Names;
-use crate::read::Reader;
+use crate::reader::Reader;
 use crate::{EventKind, MAX_DEPTH, Value, read_value};
 
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
@@ -26,7 +26,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     for line in text[start..].split('\n') {
         let end = start + line.len();
         if let Some(column) = operation_start(line) {
-            reader.push_event(operation(&text[..end], start + column, &names)?, start)?;
+            reader.batch.push_event(operation(&text[..end], start + column, &names)?, start)?;
         } else if resembles_operation(line) {
             let message = "expected an operation at the start of the line, or after `jepsen.util` \
                 or `jepsen.print`";

@@ -3,21 +3,20 @@
 use serde::Deserializer as _;
 
 use super::Format;
+use crate::batch::Batch;
 use crate::diagnostic::Diagnostic;
 use crate::json::objects;
-use crate::read::Reader;
+use crate::reader::Reader;
 use crate::record::Interpreter;
 
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let Reader { options, used, .. } = *reader;
-    for record in objects::read_all(
+    let batch = reader.batches();
+    reader.append(objects::read_all(
         reader.utf8_span()?,
         "a record: a JSON object",
-        || Interpreter::new(Format::Json, options, used),
+        || (Interpreter::new(Format::Json, options, used), batch()),
         |json, interpreter| json.deserialize_map(interpreter),
-    ) {
-        let (offset, record) = record?;
-        reader.push_record(record, offset)?;
-    }
-    Ok(())
+        Batch::push_record,
+    ))
 }

@@ -8,7 +8,7 @@ use crate::json::EventSeed;
 use crate::json::lines::{self, BadLine};
 use crate::json::objects;
 use crate::names::Names;
-use crate::read::Reader;
+use crate::reader::Reader;
 
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let head = head(reader.span());
@@ -16,10 +16,11 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     if visible.next() == Some(&b'[') && visible.next() == Some(&b'{') {
         return read_array(reader);
     }
-    for line in lines::events(reader.span()) {
-        match line {
-            Ok((offset, (event, recorded))) => reader.push(event, offset, recorded),
-            Err(BadLine {
+    for (batch, bad_line) in lines::events(reader.span(), reader.batches()) {
+        reader.batch.append(batch, 0)?;
+        match bad_line {
+            None => {}
+            Some(BadLine {
                 diagnostic: Diagnostic { offset, message, .. }, is_torn: true, ..
             }) => {
                 reader.warn(offset, format!("the last line is torn and was dropped ({message})"));
@@ -29,10 +30,10 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
                         .to_owned(),
                 );
             }
-            Err(BadLine { diagnostic, is_syntax: false, .. }) => {
-                return Err(reader.refuse(diagnostic.offset, diagnostic.message));
+            Some(BadLine { diagnostic, is_syntax: false, .. }) => {
+                return Err(reader.batch.refuse(diagnostic.offset, diagnostic.message));
             }
-            Err(line) => return Err(line.diagnostic),
+            Some(line) => return Err(line.diagnostic),
         }
     }
     Ok(())
@@ -41,11 +42,15 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
 fn read_array(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let event = "an event: an object such as \
                  {\"process\":0,\"kind\":\"invoke\",\"f\":\"read\",\"value\":null}";
-    for event in objects::read_all(reader.utf8_span()?, event, Names::default, |json, names| {
-        json.deserialize_map(EventSeed { names })
-    }) {
-        let (offset, (event, recorded)) = event?;
-        reader.push(event, offset, recorded);
-    }
-    Ok(())
+    let batch = reader.batches();
+    reader.append(objects::read_all(
+        reader.utf8_span()?,
+        event,
+        || (Names::default(), batch()),
+        |json, names| json.deserialize_map(EventSeed { names }),
+        |batch, (event, recorded), offset| {
+            batch.push(event, offset, recorded);
+            Ok(())
+        },
+    ))
 }

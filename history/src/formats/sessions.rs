@@ -8,7 +8,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::diagnostic::{Diagnostic, visible};
 use crate::event::MISSING;
-use crate::read::Reader;
+use crate::reader::Reader;
 use crate::{Event, EventKind, MicroOp, Process, Value};
 
 /// Plume's transaction ID for aborted writes.
@@ -139,7 +139,7 @@ fn push_all(reader: &mut Reader<'_>, transactions: &[Transaction]) {
     let txn = crate::Text::from("txn");
     for Transaction { offset, session, kind, accesses } in transactions {
         let steps = Value::Vector(accesses.iter().map(step).collect());
-        reader.push(
+        reader.batch.push(
             Event::new(MISSING, MISSING, Process::Client(*session), *kind, txn.clone(), steps),
             *offset,
             crate::foreign::Recorded::value(true),

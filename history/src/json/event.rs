@@ -11,7 +11,7 @@ use crate::event::{MISSING, process};
 use crate::foreign::Recorded;
 use crate::marks::{PART_FIELD, VERSION, VERSION_FIELD, is_mark};
 use crate::names::Names;
-use crate::{Details, Event, Text, Value};
+use crate::{Event, EventRef, Text, Value};
 
 /// The field that holds extra fields whose names are reserved.
 const EXTRA: &str = "$extra";
@@ -22,16 +22,22 @@ pub(crate) const FIELDS: [&str; 8] =
 
 impl Serialize for Event {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        EventRef::from(self).serialize(serializer)
+    }
+}
+
+impl Serialize for EventRef<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("index", &self.index)?;
         map.serialize_entry("time_ns", &self.time_ns)?;
-        map.serialize_entry("process", &self.process)?;
+        map.serialize_entry("process", self.process)?;
         map.serialize_entry("kind", &self.kind)?;
-        map.serialize_entry("f", &*self.f)?;
-        if let Some(key) = &self.key {
+        map.serialize_entry("f", self.f.as_str())?;
+        if let Some(key) = self.key {
             map.serialize_entry("key", key)?;
         }
-        map.serialize_entry("value", &self.value)?;
+        map.serialize_entry("value", self.value)?;
         if let Some(error) = self.error() {
             map.serialize_entry("error", error)?;
         }
@@ -144,7 +150,7 @@ impl<'de> Visitor<'de> for EventSeed<'_> {
             f: f.ok_or_else(|| de::Error::missing_field("f"))?,
             key,
             value: value.unwrap_or_default(),
-            details: Details::new(error, extra),
+            details: self.names.details(error, extra),
         };
         Ok((event, recorded))
     }

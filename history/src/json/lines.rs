@@ -4,10 +4,9 @@ use memchr::{memchr, memchr_iter};
 use serde::Deserializer as _;
 
 use super::{EventSeed, message, read_all};
-use crate::Event;
+use crate::batch::Batch;
 use crate::diagnostic::Diagnostic;
 use crate::document::{Span, is_blank, valid_start};
-use crate::foreign::Recorded;
 use crate::names::Names;
 use crate::parts::{PART_BYTES, PARTS_AT_A_TIME, read_parts};
 
@@ -19,11 +18,12 @@ pub(crate) struct BadLine {
     pub(crate) is_syntax: bool,
 }
 
-/// An event and the offset of its line.
-type Line = Result<(usize, (Event, Recorded)), BadLine>;
-
-/// Parses the non-blank lines of `text`, in parallel. Events after a bad line may be missing.
-pub(crate) fn events(mut text: Span<'_>) -> impl Iterator<Item = Line> {
+/// Parses the non-blank lines of `text` in parallel, each part into a new `batch`. A part ends with
+/// its first bad line.
+pub(crate) fn events(
+    mut text: Span<'_>,
+    batch: impl Fn() -> Batch + Sync,
+) -> impl Iterator<Item = (Batch, Option<BadLine>)> {
     let mut buffer = Vec::new();
     let batches = std::iter::from_fn(move || {
         let mut window = text.lines(PARTS_AT_A_TIME * PART_BYTES, &mut buffer);
@@ -35,17 +35,16 @@ pub(crate) fn events(mut text: Span<'_>) -> impl Iterator<Item = Line> {
             window = &window[end..];
             text.start += end;
         }
-        (!parts.is_empty()).then(|| read_parts(parts, |(lines, rest)| events_in(lines, rest)))
+        (!parts.is_empty())
+            .then(|| read_parts(parts, |(lines, rest)| events_in(lines, rest, batch())))
     });
-    batches.flatten().flatten()
+    batches.flatten()
 }
 
 /// Parses `lines`, with which `rest` begins, up to the first bad one.
-fn events_in(lines: &[u8], rest: Span<'_>) -> Vec<Line> {
+fn events_in(lines: &[u8], rest: Span<'_>, mut batch: Batch) -> (Batch, Option<BadLine>) {
     let names = Names::default();
     let valid = valid_start(lines);
-    // Growing would copy the events, which are large. Few lines have less than 64 bytes.
-    let mut events = Vec::with_capacity(lines.len() / 64);
     let mut start = 0;
     for end in memchr_iter(b'\n', lines).chain([lines.len()]) {
         let range = std::mem::replace(&mut start, end + 1)..end;
@@ -57,8 +56,8 @@ fn events_in(lines: &[u8], rest: Span<'_>) -> Vec<Line> {
             None => (Diagnostic::new(rest.start + valid.len(), "expected UTF-8"), true),
             Some(line) => {
                 match read_all(line, |json| json.deserialize_map(EventSeed { names: &names })) {
-                    Ok(event) => {
-                        events.push(Ok((offset, event)));
+                    Ok((event, recorded)) => {
+                        batch.push(event, offset, recorded);
                         continue;
                     }
                     Err(error) => {
@@ -68,8 +67,7 @@ fn events_in(lines: &[u8], rest: Span<'_>) -> Vec<Line> {
             }
         };
         let is_torn = is_syntax && rest.rest_from(rest.start + end).is_blank();
-        events.push(Err(BadLine { diagnostic, is_torn, is_syntax }));
-        break;
+        return (batch, Some(BadLine { diagnostic, is_torn, is_syntax }));
     }
-    events
+    (batch, None)
 }

@@ -6,17 +6,18 @@
 use super::{Json, message, read_first};
 use crate::diagnostic::{Diagnostic, unexpected};
 use crate::document::{SCAN_BYTES, Span};
-use crate::parts::{PART_BYTES, Part, Place, read_items};
+use crate::parts::{PART_BYTES, Parsed, Part, Place, read_items};
 
-/// Parses the objects of `text` with `parse`, and returns them with their offsets, up to the
-/// first error. `object` describes the expected object in error messages. Each part that is parsed
-/// in parallel gets its own `state`.
-pub(crate) fn read_all<S, T: Send>(
+/// Parses the objects of `text` with `parse`, up to the first error. `object` describes the expected
+/// object in error messages. Each part that is parsed in parallel `begin`s with a state and with
+/// items of its own, to which `keep` adds each object with its offset.
+pub(crate) fn read_all<S, I, T: Send>(
     text: Span<'_>,
     object: &'static str,
-    state: impl Fn() -> S + Sync,
-    parse: impl Fn(&mut Json<'_>, &mut S) -> serde_json::Result<T> + Sync,
-) -> impl Iterator<Item = Result<(usize, T), Diagnostic>> {
+    begin: impl Fn() -> (S, T) + Sync,
+    parse: impl Fn(&mut Json<'_>, &mut S) -> serde_json::Result<I> + Sync,
+    keep: impl Fn(&mut T, I, usize) -> Result<(), Diagnostic> + Sync,
+) -> impl Iterator<Item = Parsed<T>> {
     let mut buffer = Vec::new();
     let head = text.window(SCAN_BYTES, &mut buffer);
     let is_array = head.trim_ascii_start().starts_with(b"[");
@@ -25,11 +26,14 @@ pub(crate) fn read_all<S, T: Send>(
     read_items(text, beginning, PART_BYTES, move |Place { window, start, end, is_first }| {
         let frame = if is_first { Frame::Unknown } else { frame };
         let objects = Objects { text: window, offset: start, object, frame };
+        let (state, items) = begin();
         Part::read(
-            (objects, state()),
+            (objects, state),
+            items,
             end,
             |(objects, _)| Ok(objects.is_at_object()?.then_some(objects.offset)),
             |(objects, state)| objects.parse(|json| parse(json, &mut *state)),
+            &keep,
         )
     })
 }

@@ -105,7 +105,7 @@ impl<'n> ValueSeed<'n> {
         let wrong =
             |expected: &str| -> A::Error { de::Error::custom(format!("expected {expected}")) };
         let value = match form {
-            "$keyword" => Value::Keyword(map.next_value()?),
+            "$keyword" => Value::keyword(&*map.next_value::<Name<'de>>()?.0),
             "$symbol" => Value::Symbol(map.next_value()?),
             "$char" => Value::Char(map.next_value()?),
             "$integer" => Value::integer(&map.next_value::<Text>()?)

@@ -124,7 +124,7 @@ fn histories_are_well_formed_and_use_all_clients() {
         let history = history(recipe, 3);
         let events = history.events();
         assert!(History::new(events.to_vec()).is_ok(), "{recipe:?}");
-        assert!(events.windows(2).all(|pair| pair[0].time_ns < pair[1].time_ns), "{recipe:?}");
+        assert!(events.times_ns().is_sorted_by(|a, b| a < b), "{recipe:?}");
         assert_eq!(history.operations().len(), recipe.operations, "{recipe:?}");
         assert_eq!(events.len(), 2 * recipe.operations, "{recipe:?}");
         let mut open = 0;

@@ -113,14 +113,14 @@ fn a_file_cut_at_any_byte_loads_as_the_events_before_the_cut() {
     }
     recorder.finish().unwrap();
     let whole = std::fs::read(&path).unwrap();
-    let events = read_history(&path, &ReadOptions::default()).unwrap().history.into_events();
+    let events = read_history(&path, &ReadOptions::default()).unwrap().history.events().to_vec();
     for cut in 0..=whole.len() {
         let prefix = &whole[..cut];
         let report = labrys_history::read_bytes(prefix, "cut", &ReadOptions::default()).unwrap();
         // A line is complete at its closing brace, even without the newline.
         let complete = prefix.iter().filter(|byte| **byte == b'\n').count()
             + usize::from(prefix.ends_with(b"}") && whole[cut] == b'\n');
-        assert_eq!(report.history.events(), &events[..complete], "cut at byte {cut}");
+        assert_eq!(report.history.events().to_vec(), events[..complete], "cut at byte {cut}");
         let torn = prefix.last().is_some_and(|byte| *byte != b'\n')
             && !(prefix.ends_with(b"}") && whole[cut] == b'\n');
         assert_eq!(

@@ -121,7 +121,7 @@ fn a_value_that_was_not_printed_whole_is_refused_where_a_model_would_compare_it(
         );
         for text in [edn, log] {
             let history = read(&text.replace("RESULT", "1")).history;
-            assert_eq!(&*history.events()[0].f, "[:a :kill]");
+            assert_eq!(history.events().at(0).f, "[:a :kill]");
             let error = error_of(&text.replace("RESULT", value));
             assert!(error.starts_with("h:3:") && error.contains("has not printed"), "{error}");
         }

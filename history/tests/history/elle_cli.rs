@@ -12,7 +12,7 @@ fn fields_map_to_event_fields() {
            \"error\":[\"x\",1],\"node\":\"n1\"},
           {\"type\":\"invoke\",\"f\":7,\"process\":3,\"key\":\"0\",\"value\":\"x\"}]",
     );
-    let [first, second] = report.history.events() else { panic!("two events") };
+    let [first, second] = &report.history.events().to_vec()[..] else { panic!("two events") };
     assert_eq!((first.index, first.time_ns, first.kind), (3, 12, EventKind::Info));
     assert_eq!((&first.process, &*first.f), (&Process::nemesis(), "kill"));
     assert_eq!(first.value, read_value("{\"n1\" \"killed\"}").unwrap());
@@ -46,7 +46,7 @@ fn values_stay_as_the_file_has_them() {
         for text in [records, table] {
             let history = read(&text).history;
             let found: Vec<_> =
-                history.events().iter().map(|event| (&*event.f, &event.value)).collect();
+                history.events().iter().map(|event| (event.f.as_str(), event.value)).collect();
             assert_eq!(
                 found,
                 [("write", &value), ("write", &value), ("read", &Value::Nil), ("read", &value)],
@@ -63,7 +63,7 @@ fn names_may_keep_their_colons() {
         r#"{":process":0,":type":":invoke",":f":":send",":value":":x"}"#,
     ))
     .history;
-    let [fault, send] = history.events() else { panic!("two events") };
+    let [fault, send] = &history.events().to_vec()[..] else { panic!("two events") };
     assert_eq!(
         (&fault.process, fault.kind, &*fault.f),
         (&Process::nemesis(), EventKind::Info, "kill")

@@ -37,7 +37,7 @@ fn fields_map_to_event_fields() {
          {:type :invoke, :f append, :process 3, :key \"0\", :value \"x\", :time 12, :index 9, \
          :jepsen.x/y nil}",
     );
-    let [first, second] = report.history.events() else { panic!("two events") };
+    let [first, second] = &report.history.events().to_vec()[..] else { panic!("two events") };
     assert_eq!((first.index, first.time_ns, first.kind), (4, 12, EventKind::Info));
     assert_eq!((&first.process, &*first.f), (&Process::nemesis(), "kill"));
     assert_eq!(first.value, read_value("{\"n1\" :killed}").unwrap());
@@ -82,7 +82,8 @@ fn an_operation_without_a_function_is_refused_unless_it_looks_like_a_transaction
          1]]}
          {:type :invoke, :process 0, :f :read}{:type :ok, :process 0, :value 1}",
     );
-    let functions: Vec<&str> = report.history.events().iter().map(|event| &*event.f).collect();
+    let functions: Vec<&str> =
+        report.history.events().iter().map(|event| event.f.as_str()).collect();
     assert_eq!(functions, ["txn", "txn", "read", "read"]);
     assert!(
         error_of("{:type :invoke, :process 1, :value 3}")
@@ -145,7 +146,7 @@ fn the_independent_option_splits_values_into_key_and_value() {
         let options = ReadOptions { independent: Some(true), ..ReadOptions::default() };
         let split = read_bytes(text.as_bytes(), "h", &options).unwrap();
         assert_eq!(formatted_operations(&split), ["0 add 7 1 -> info"]);
-        assert_eq!(split.history.events()[0].key, None);
+        assert_eq!(split.history.events().at(0).key, None);
         assert_eq!(formatted_operations(&read(text)), ["0 add - [7 1] -> info"]);
         let error = read_bytes(wrong.as_bytes(), "h", &options).unwrap_err().to_string();
         assert_eq!(error, "h:2:16: expected a value [key value], found [7]");

@@ -1,6 +1,6 @@
 //! Jepsen's plain log.
 
-use labrys_history::{Event, Format, Value, read_value};
+use labrys_history::{EventRef, Format, Value, read_value};
 
 use crate::support::{formatted_events, read};
 
@@ -21,7 +21,7 @@ fn a_keyword_value_of_a_failed_client_operation_is_read_as_its_error() {
         ["0 fail read nil", "1 info write 4", "2 ok read :a", "nemesis info start :majority"];
     assert_eq!(formatted_events(&report)[3..], expected);
     let errors: Vec<Option<&Value>> =
-        report.history.events()[3..].iter().map(Event::error).collect();
+        report.history.events().iter().skip(3).map(EventRef::error).collect();
     let refused = read_value("[:a \"b\"]").unwrap();
     assert_eq!(errors, [Some(&Value::keyword("timed-out")), Some(&refused), None, None]);
 }
@@ -46,6 +46,6 @@ fn history_txt_has_operations_without_a_logger() {
             ]
         );
         let refused = Value::string("Connection refused (Connection refused)");
-        assert_eq!(report.history.events()[2].error(), Some(&refused));
+        assert_eq!(report.history.events().at(2).error(), Some(&refused));
     }
 }

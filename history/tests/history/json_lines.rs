@@ -86,8 +86,11 @@ fn fields_may_come_in_any_order_and_ignored_ones_are_kept() {
         ignore_fields: ["more".to_owned()].into(),
         ..Default::default()
     };
-    let events =
-        labrys_history::read_bytes(line.as_bytes(), "h", &options).unwrap().history.into_events();
+    let events = labrys_history::read_bytes(line.as_bytes(), "h", &options)
+        .unwrap()
+        .history
+        .events()
+        .to_vec();
     let mut expected = Event::new(
         9,
         u64::MAX - 1,
@@ -113,7 +116,7 @@ fn extra_fields_named_like_ours_are_kept_apart() {
 
 #[test]
 fn the_names_of_functions_are_shared_between_events() {
-    let events = read(&(invoke(0, 0, 0) + &invoke(1, 0, 1))).unwrap().history.into_events();
+    let events = read(&(invoke(0, 0, 0) + &invoke(1, 0, 1))).unwrap().history.events().to_vec();
     assert!(std::ptr::eq(&*events[0].f, &*events[1].f));
 }
 

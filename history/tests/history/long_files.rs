@@ -64,7 +64,7 @@ fn an_object_inside_of_another_is_not_taken_for_an_operation() {
         if between.starts_with(',') {
             text = format!("[{text}]");
         }
-        let events = read_as(&text, Format::Porcupine).unwrap().history.into_events();
+        let events = read_as(&text, Format::Porcupine).unwrap().history.events().to_vec();
         assert_eq!(events.len() as u64, 2 * OPERATIONS);
         assert!(events.iter().all(|event| event.process == Process::Client(3)));
         assert!(

@@ -46,7 +46,7 @@ fn read(path: &Path) -> Vec<Event> {
     let report =
         read_history(path, &ReadOptions::default()).expect("what the recorder wrote can be read");
     assert_eq!(report.warnings, []);
-    report.history.into_events()
+    report.history.events().to_vec()
 }
 
 fn write_of(process: u64, number: i64) -> Draft {

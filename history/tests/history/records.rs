@@ -239,7 +239,7 @@ fn the_names_in_a_users_model_mean_nothing() {
     for text in texts {
         let read_with = |name: &str| {
             let report = read_bytes(text.replace("NAME", name).as_bytes(), "h", &options);
-            let mut events = report.ok()?.history.into_events();
+            let mut events = report.ok()?.history.events().to_vec();
             for event in &mut events {
                 assert_eq!(event.f, name);
                 event.f = "f".into();

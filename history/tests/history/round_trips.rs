@@ -33,7 +33,7 @@ fn read(text: &[u8], format: Format) -> Vec<Event> {
         .unwrap_or_else(|error| panic!("{error} in\n{}", String::from_utf8_lossy(text)));
     let only_empty = report.history.events().is_empty();
     assert!(report.warnings.is_empty() || only_empty, "{:?}", report.warnings);
-    report.history.into_events()
+    report.history.events().to_vec()
 }
 
 proptest! {
@@ -80,7 +80,7 @@ proptest! {
         let history = with_run_ended(&history).unwrap();
         for format in Format::WRITABLE.iter().copied() {
             let reread = read(&written(&history, format), format);
-            prop_assert_eq!(reread, preserved_by(format, &history).into_events(), "{}", format);
+            prop_assert_eq!(reread, preserved_by(format, &history).events().to_vec(), "{}", format);
         }
     }
 

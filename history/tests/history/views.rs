@@ -96,7 +96,7 @@ proptest! {
         for operation in &operations {
             if let Some(index) = operation.completion().index() {
                 let completion = history.event(index).unwrap();
-                prop_assert_eq!(&completion.process, operation.process());
+                prop_assert_eq!(completion.process, operation.process());
                 prop_assert_eq!(completion.kind, operation.completion().kind());
                 prop_assert!(index > operation.invoke_index());
             } else {

@@ -476,7 +476,7 @@ fn event_link(facts: &Facts<'_>, index: u64) -> Html {
         @match facts.inputs.history.event(index) {
             _ if find(&facts.operations, index).is_some() => (operation_link(index)),
             Some(event) => a href=(format!("#t={}", event.time_ns)) {
-                (index) " (" (display_name(&event.process)) " " (display_name(&event.f)) " at "
+                (index) " (" (display_name(event.process)) " " (display_name(event.f)) " at "
                 (facts.times.time(event.time_ns)) ")"
             },
             None => span { (index) },

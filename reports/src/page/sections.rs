@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use labrys_checker::coverage::{FaultCoverage, FunctionCoverage};
 use labrys_checker::verdict::{CheckVerdict, Validity};
-use labrys_history::Event;
+use labrys_history::EventRef;
 use labrys_sanitize::text;
 use labrys_sort::SharedSort as _;
 use maud::{Html, html};
@@ -502,7 +502,7 @@ pub(super) fn observer(facts: &Facts<'_>) -> Html {
 }
 
 fn observations(facts: &Facts<'_>) -> Html {
-    let row = |seen: &Event| {
+    let row = |seen: EventRef<'_>| {
         let mut detail = seen.value.unquoted();
         detail.extend(seen.error().map(|error| format!(" ({})", error.unquoted())));
         html! {
@@ -510,7 +510,7 @@ fn observations(facts: &Facts<'_>) -> Html {
                 td.number {
                     a href=(format!("#t={}", seen.time_ns)) { (facts.times.time(seen.time_ns)) }
                 }
-                th scope="row" { (display_name(&seen.f)) }
+                th scope="row" { (display_name(seen.f)) }
                 td {
                     (shortened(&detail, TEXT_LIMIT)) " "
                     span.soft { "(event " (seen.index) ")" }

@@ -157,8 +157,8 @@ fn hostile_names_values_and_times_in_a_history() {
         }
         event
     };
-    let events =
-        run.history.events().iter().filter(|event| !event.process.is_client() || event.index > 470);
+    let events = run.history.events().to_vec();
+    let events = events.iter().filter(|event| !event.process.is_client() || event.index > 470);
     let history = History::from_validated(events.take(80).map(hostile).collect());
     assert_safe(&Inputs { history: &history, ..run.inputs() });
 }

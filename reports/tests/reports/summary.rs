@@ -116,7 +116,7 @@ fn effects_of_faults_that_a_history_does_not_record_are_not_counted() {
         _ => event.clone(),
     };
     run.history =
-        History::from_validated(run.history.events().iter().map(without_effect).collect());
+        History::from_validated(run.history.events().to_vec().iter().map(without_effect).collect());
     run.verdict = Verdict::of(vec![check("linearizable", Validity::Valid, "", vec![])]);
     let page = run.rendered().index_html;
     let (visible, _) = page.split_once("<script").expect("a script");

@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use labrys_config::TestConfig;
 use labrys_config::files::write_file;
 use labrys_config::run_directory::RunDirectory;
-use labrys_history::{Event, EventKind, History, Process};
+use labrys_history::{EventKind, EventRef, History, Process};
 use labrys_reports::lamport::{Arrow, Diagram, Mark, Span, Window, svg};
 use labrys_run::recorded::result::first_violation;
 
@@ -100,7 +100,7 @@ fn before_violation(config: &TestConfig, simulated: &Simulated) -> String {
         if let Some(client) = client_of(event, config.threads())
             && processes.len() < MAX_CLIENTS
         {
-            processes.entry(client).or_insert(&event.process);
+            processes.entry(client).or_insert(event.process);
         }
     }
     let names = if config.defect.is_empty() {
@@ -194,8 +194,8 @@ fn spans(clients: usize, intervals: &[Interval]) -> Vec<Span> {
 
 /// Returns the client thread of an event. The process that replaces a crashed one runs on the same
 /// thread, so the thread is the process ID modulo `threads`.
-fn client_of(event: &Event, threads: usize) -> Option<usize> {
-    let Process::Client(process) = event.process else { return None };
+fn client_of(event: EventRef<'_>, threads: usize) -> Option<usize> {
+    let Process::Client(process) = *event.process else { return None };
     usize::try_from(process).ok()?.checked_rem(threads)
 }
 
@@ -206,9 +206,9 @@ fn operations<'a>(run: &'a Run<'a>) -> impl Iterator<Item = Mark> + 'a {
         let key = event.key.as_ref().map(|key| key.to_string()).unwrap_or_default();
         let key = key.trim_matches('"');
         let label = match event.kind {
-            EventKind::Invoke if &*event.f == "read" => format!("read {key}"),
+            EventKind::Invoke if event.f == "read" => format!("read {key}"),
             EventKind::Invoke => format!("{} {key} {}", event.f, event.value),
-            EventKind::Ok if &*event.f == "read" => format!("→ {}", event.value),
+            EventKind::Ok if event.f == "read" => format!("→ {}", event.value),
             EventKind::Ok => "→ done".to_owned(),
             EventKind::Fail => "→ refused".to_owned(),
             EventKind::Info => "→ outcome unknown".to_owned(),

@@ -16,7 +16,6 @@ use labrys_campaign::shrink::{
 use labrys_config::TestConfig;
 use labrys_faults::plan::TimedFault;
 use labrys_faults::types::Scheduled;
-use labrys_history::{Event, Process};
 
 use crate::{Config, Simulated, SimulationOptions, simulate, violation};
 
@@ -122,10 +121,7 @@ impl Trials for Simulations<'_> {
 }
 
 fn failed(config: &TestConfig, simulated: &Simulated, violates: Option<&str>) -> Option<Failed> {
-    let is_client_event = |event: &&Event| {
-        event.process != Process::observer() && event.process != Process::nemesis()
-    };
-    let last = simulated.history.events().iter().rev().find(is_client_event);
+    let last = simulated.history.events().iter().rev().find(|event| event.process.is_client());
     Some(Failed {
         violation: violation::first(&simulated.verdict, violates)?,
         size: Size::of(config, simulated.schedule.len(), &simulated.history, simulated.simulated),

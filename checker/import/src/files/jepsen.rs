@@ -189,7 +189,7 @@ impl JepsenRun {
                 model.name()
             ));
             spec.model = Some(model.name().to_owned());
-        } else if clients().all(|event| &*event.f == "txn") {
+        } else if clients().all(|event| event.f == "txn") {
             let named = option(&log, ":consistency-models")
                 .or_else(|| option(&log, ":expected-consistency-model"));
             if let Some(named) = named
@@ -211,7 +211,7 @@ impl JepsenRun {
         }
         let is_bank = match &spec.model {
             Some(model) => matches!(ModelId::named(model), Some(ModelId::Bank | ModelId::Accounts)),
-            None => clients().any(|event| &*event.f == "transfer"),
+            None => clients().any(|event| event.f == "transfer"),
         };
         if is_bank
             && spec.initial.is_none()
@@ -400,10 +400,10 @@ fn accepts_negative_balance(results: &Value, history: &History) -> bool {
     };
     let parts = parts(results, BANK_RESULTS);
     let mut reads =
-        history.events().iter().filter(|event| event.kind == EventKind::Ok && &*event.f == "read");
+        history.events().iter().filter(|event| event.kind == EventKind::Ok && event.f == "read");
     !parts.is_empty()
         && parts.iter().all(has_no_objection)
-        && reads.any(|read| has_negative_balance(&read.value))
+        && reads.any(|read| has_negative_balance(read.value))
 }
 
 /// Returns whether the result of a read, which may be a pair `[key balances]`, is overdrawn.

@@ -44,17 +44,14 @@ impl<'a> Absences<'a> {
             }
         }
         let error = code(errors.values().next()?);
-        let mut events = history.events().to_vec();
-        for event in events.iter_mut().filter(|event| errors.contains_key(&event.index)) {
-            (event.kind, event.value) = (EventKind::Ok, Value::Nil);
-            event.details = Details::new(None, event.extra().to_vec());
-        }
-        Some(Absences {
-            model: model.as_ref(),
-            functions,
-            error,
-            as_reads: history.with_events(events),
-        })
+        let as_reads = history.rewritten(
+            |event| errors.contains_key(&event.index),
+            |event| {
+                (event.kind, event.value) = (EventKind::Ok, Value::Nil);
+                event.details = Details::new(None, event.extra().to_vec());
+            },
+        );
+        Some(Absences { model: model.as_ref(), functions, error, as_reads })
     }
 
     /// Returns whether the model accepts them as reads of nil. If not, that proves no violation,

@@ -54,7 +54,7 @@ fn may_mix_clocks(history: &History) -> bool {
     // A client that ends one operation before it starts the next shows that the times fit together.
     let mut clients = FxHashSet::default();
     let mut successes = history.events().iter().filter(|event| event.kind == EventKind::Ok);
-    if !history.source().lacks_clients && successes.any(|event| !clients.insert(&event.process)) {
+    if !history.source().lacks_clients && successes.any(|event| !clients.insert(event.process)) {
         return false;
     }
     let mut starts_ns = Vec::new();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use labrys_checker::{CheckError, CheckSpec, Question, rewrite};
 use labrys_history::{
-    Event, EventKind, History, Outcome, Remedy, Value, code, only_returns, read_value,
+    EventKind, EventRef, History, Outcome, Remedy, Value, code, only_returns, read_value,
 };
 
 use super::written::{computes_results, magnitude, scalars};
@@ -20,17 +20,18 @@ pub(super) fn as_unknown(
     if question.is_run {
         return None;
     }
-    let outcome_in = |event: &Event| {
+    let outcome_in = |event: EventRef<'_>| {
         let is_scalar = event.value.as_name().is_some() || matches!(event.value, Value::Int(_));
-        if event.kind != EventKind::Ok || !is_scalar || !only_returns(&event.f) {
+        if event.kind != EventKind::Ok || !is_scalar || !only_returns(event.f) {
             return None;
         }
-        let outcome = spec.read.outcome(&event.value)?;
+        let outcome = spec.read.outcome(event.value)?;
         // What the user has mapped is settled.
-        (!spec.read.outcomes.contains_key(&code(&event.value))).then_some(outcome)
+        (!spec.read.outcomes.contains_key(&code(event.value))).then_some(outcome)
     };
     let events = || rewrite::client_events(history);
-    let with_code = |event: &Event| outcome_in(event).map(|outcome| (code(&event.value), outcome));
+    let with_code =
+        |event: EventRef<'_>| outcome_in(event).map(|outcome| (code(event.value), outcome));
     let mut codes: BTreeMap<String, Outcome> = events().filter_map(with_code).collect();
     if codes.is_empty() {
         return None;
@@ -39,8 +40,8 @@ pub(super) fn as_unknown(
     let initial = spec.initial.as_deref().filter(|text| *text != CheckSpec::UNKNOWN);
     let initial = initial.and_then(|text| read_value(text).ok());
     let written = || {
-        let updates = events().filter(|e| e.kind == EventKind::Invoke && !only_returns(&e.f));
-        updates.map(|event| &event.value).chain(&initial).chain(&history.source().initial)
+        let updates = events().filter(|e| e.kind == EventKind::Invoke && !only_returns(e.f));
+        updates.map(|event| event.value).chain(&initial).chain(&history.source().initial)
     };
     for word in written().flat_map(scalars) {
         codes.remove(&word);
@@ -54,9 +55,12 @@ pub(super) fn as_unknown(
         codes.retain(|code, _| !code.parse::<u64>().is_ok_and(|number| number <= total));
     }
 
-    let is_doubtful =
-        |event: &Event| outcome_in(event).is_some() && codes.contains_key(&code(&event.value));
-    let Event { index, f, value, .. } = events().find(|event| is_doubtful(event))?;
+    let is_doubtful = |event: EventRef<'_>| {
+        event.process.is_client()
+            && outcome_in(event).is_some()
+            && codes.contains_key(&code(event.value))
+    };
+    let EventRef { index, f, value, .. } = events().find(|event| is_doubtful(*event))?;
     let remedy = |(code, outcome): (&String, &Outcome)| {
         let outcome = match outcome {
             Outcome::Fail | Outcome::NotFound => *outcome,
@@ -77,13 +81,9 @@ pub(super) fn as_unknown(
             Remedy::Outcome(code(value).into(), Some(Outcome::Ok)).argument()
         ),
         offset: None,
-        event: Some(*index),
+        event: Some(index),
         remedies: codes.iter().map(remedy).collect(),
     };
-    let history = rewrite::rewritten(history, |event| {
-        if is_doubtful(event) {
-            event.kind = EventKind::Info;
-        }
-    });
+    let history = history.rewritten(is_doubtful, |event| event.kind = EventKind::Info);
     Some((history, refusal))
 }

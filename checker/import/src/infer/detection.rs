@@ -8,7 +8,7 @@ use labrys_checker::declaration::{
 };
 use labrys_checker::model::{ModelError, elements};
 use labrys_checker::{CheckError, CheckSpec, Question};
-use labrys_history::{Event, EventKind, History, MicroOp, Operation, Value};
+use labrys_history::{EventKind, EventRef, History, MicroOp, Operation, Value};
 
 use super::{unfit, usage};
 
@@ -195,17 +195,17 @@ pub(super) fn refuse_other_types(history: &History, model: &Declaration) -> Resu
 }
 
 /// Returns the values that an event stores or returns, each with `w`, `append` or `r`.
-fn values_in<'h>(event: &'h Event, model: &Declaration) -> Vec<(&'static str, &'h Value)> {
-    let (true, Some(function)) = (event.process.is_client(), model.function(&event.f)) else {
+fn values_in<'h>(event: EventRef<'h>, model: &Declaration) -> Vec<(&'static str, &'h Value)> {
+    let (true, Some(function)) = (event.process.is_client(), model.function(event.f)) else {
         return Vec::new();
     };
     let second =
         |pair: &'h Value| if let Some([_, second]) = pair.as_sequence() { second } else { pair };
     let has_key_in_value = model.keys == Keys::InArguments && event.key.is_none();
-    let value = if has_key_in_value { second(&event.value) } else { &event.value };
+    let value = if has_key_in_value { second(event.value) } else { event.value };
     match (function.names[0], function.argument, event.kind) {
         ("txn", ..) => {
-            let steps = MicroOp::all_in(&event.value)
+            let steps = MicroOp::all_in(event.value)
                 .filter(|step| step.f != "r" || event.kind == EventKind::Ok);
             steps.map(|step| (step.f, step.value)).collect()
         }
@@ -215,7 +215,7 @@ fn values_in<'h>(event: &'h Event, model: &Declaration) -> Vec<(&'static str, &'
         (_, Argument::Value, EventKind::Invoke) => vec![("w", value)],
         // A result may or may not repeat the key.
         (_, Argument::None | Argument::Key, EventKind::Ok) if !value.is_nil() => {
-            vec![("r", value), ("r", &event.value)]
+            vec![("r", value), ("r", event.value)]
         }
         _ => Vec::new(),
     }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
 use labrys_checker::{COMPLETE_INPUT, CheckError, CheckSpec, rewrite};
 use labrys_history::{
-    Column, Event, EventKind, FUNCTIONS, History, Input, NULL_WORDS, OpenCell, Outcome, Value,
+    Column, EventKind, EventRef, FUNCTIONS, History, Input, NULL_WORDS, OpenCell, Outcome, Value,
     is_read, is_update, read_value,
 };
 use labrys_sanitize::text;
@@ -97,7 +97,7 @@ impl Suspect<'_> {
             .is_ok_and(|verdict| verdict.validity != Validity::Invalid)
     }
 
-    fn last_event(&self, cell: &OpenCell) -> Option<&Event> {
+    fn last_event(&self, cell: &OpenCell) -> Option<EventRef<'_>> {
         self.history.event(*cell.events.last()?)
     }
 
@@ -108,7 +108,7 @@ impl Suspect<'_> {
         let is_covered = match cell.column {
             Column::Result | Column::Outcome | Column::End => true,
             Column::Key | Column::Value | Column::Extra => {
-                cell.events.len() == 1 || is_read(&event.f) && !self.spec.read.literal
+                cell.events.len() == 1 || is_read(event.f) && !self.spec.read.literal
             }
             Column::Client | Column::Function => false,
         };
@@ -127,7 +127,7 @@ impl Suspect<'_> {
         match cell.column {
             Column::End => return Some(later_times(cell)),
             Column::Client => words.extend(events().map(|event| event.process.to_string())),
-            Column::Key => words.extend(events().flat_map(|event| &event.key).flat_map(scalars)),
+            Column::Key => words.extend(events().flat_map(|event| event.key).flat_map(scalars)),
             Column::Function => {
                 words.extend(events().map(|event| event.f.to_string()));
                 words.extend(FUNCTIONS.concat().into_iter().map(str::to_owned));
@@ -151,18 +151,18 @@ impl Suspect<'_> {
         let is_literal = self.spec.read.literal;
         let only_acknowledges = cell.column == Column::Result
             && !is_literal
-            && last.is_some_and(|event| is_update(&event.f));
+            && last.is_some_and(|event| is_update(event.f));
         if only_acknowledges || words.contains(&cell.text) {
             return Some(words);
         }
         let initial = self.spec.initial.as_deref().and_then(|text| read_value(text).ok());
         let mut values: Vec<&Value> = initial.iter().collect();
-        let key = last.and_then(|event| event.key.as_ref());
+        let key = last.and_then(|event| event.key);
         for event in rewrite::client_events(self.history) {
             if cell.column == Column::Extra {
                 values.extend(event.extra().iter().map(|(_, value)| value));
-            } else if key.is_none() || event.key.as_ref() == key {
-                values.push(&event.value);
+            } else if key.is_none() || event.key == key {
+                values.push(event.value);
             }
         }
         words.extend(values.iter().copied().flat_map(scalars));
@@ -192,11 +192,10 @@ impl Suspect<'_> {
 }
 
 fn with_unknown_outcomes(history: &History, completions: &[u64]) -> History {
-    rewrite::rewritten(history, |event| {
-        if completions.contains(&event.index) {
-            event.kind = EventKind::Info;
-        }
-    })
+    history.rewritten(
+        |event| event.process.is_client() && completions.contains(&event.index),
+        |event| event.kind = EventKind::Info,
+    )
 }
 
 fn is_collection(value: &Value) -> bool {

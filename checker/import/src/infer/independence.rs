@@ -9,7 +9,7 @@ use labrys_history::{History, Operation};
 /// reach.
 pub(super) fn refuse_mixed_keys(history: &History, model: &Declaration) -> Result<(), CheckError> {
     let Some(txn) = model.function("txn") else { return Ok(()) };
-    if history.events().iter().all(|event| event.key.is_none()) {
+    if !history.has_keys() {
         return Ok(());
     }
     let names_database = |operation: &&Operation<'_>| {

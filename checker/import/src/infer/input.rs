@@ -13,7 +13,6 @@ use labrys_checker::models::field_in;
 use labrys_checker::{CheckSpec, is_run};
 use labrys_history::{
     Completion, History, Operation, Outcome, Part, Process, Refusal, Remedy, Value, argument, code,
-    preloaded,
 };
 
 use super::detection::Sample;
@@ -69,7 +68,7 @@ pub(super) fn validate(
             && *other != model
     };
     let foreign: Vec<&Declaration> = declarations().filter(reads_other_fields).collect();
-    for operation in preloaded(history.each_operation()) {
+    for operation in history.each_operation() {
         let operation = &operation;
         let problem = missing_key(operation, keyed.as_ref(), model)
             .or_else(|| unclear_final(operation))
@@ -328,7 +327,7 @@ fn refuse_omitted_false(history: &History, model: &Declaration) -> Result<(), Ch
     let mut has_true = false;
     let mut with_false = BTreeSet::new();
     let mut silent = BTreeMap::new();
-    for operation in preloaded(history.each_operation()) {
+    for operation in history.each_operation() {
         let f = operation.f();
         // A delete of a range may count the keys.
         let says_whether =

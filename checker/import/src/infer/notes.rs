@@ -186,7 +186,7 @@ fn satisfied_levels(
 fn satisfied_guarantees(history: &History, spec: &CheckSpec, budget: Budget<'_>) -> Option<String> {
     let is_register = model_of(spec)?.levels() == declaration::Levels::OfRegisters;
     let events = history.events();
-    if !is_register || events.len() > MAX_EVENTS || events.iter().any(|event| &*event.f == "txn") {
+    if !is_register || events.len() > MAX_EVENTS || events.iter().any(|event| event.f == "txn") {
         return None;
     }
     let check = |guarantee: &str| check_at(guarantee, Sessions::NAME, history, spec, budget);

@@ -20,9 +20,7 @@ fn have_collision<'v>(values: impl Iterator<Item = &'v Value> + Clone) -> bool {
 
 /// Returns whether the history spells one key in two ways, such as `1` and `"1"`.
 pub(super) fn has_similar_keys(history: &History, question: &Question) -> bool {
-    if history.has_keys()
-        && have_collision(history.events().iter().filter_map(|event| event.key.as_ref()))
-    {
+    if history.has_keys() && have_collision(history.events().iter().filter_map(|event| event.key)) {
         return true;
     }
     if !question.is_map() {
@@ -62,23 +60,23 @@ pub(super) fn has_similar_values(history: &History, initial: &Initial) -> bool {
 }
 
 fn has_colliding_values(history: &History, initial: &Initial) -> bool {
-    let mut values = client_events(history).map(|event| &event.value).chain(initial.values());
+    let mut values = client_events(history).map(|event| event.value).chain(initial.values());
     // Most histories have none, and this costs far less than the set of all their values.
     if !values.any(has_other_spelling) {
         return false;
     }
     let mut scalars = FxHashSet::default();
     scalars.insert(&Value::Nil);
-    client_events(history).for_each(|event| collect(&event.value, &mut scalars));
+    client_events(history).for_each(|event| collect(event.value, &mut scalars));
     initial.values().into_iter().for_each(|value| collect(value, &mut scalars));
     // An empty string that is written, or is the initial value, is a value, not a way to spell nil.
     let empty = Value::from("");
     if initial.values().contains(&&empty)
         || client_events(history).any(|event| {
             event.kind == EventKind::Invoke
-                && !only_returns(&event.f)
-                && &*event.f != "delete"
-                && event.value == empty
+                && !only_returns(event.f)
+                && event.f.as_str() != "delete"
+                && *event.value == empty
         })
     {
         scalars.retain(|value| **value != empty);
@@ -87,10 +85,9 @@ fn has_colliding_values(history: &History, initial: &Initial) -> bool {
 }
 
 fn appends_numbers_to_text(history: &History) -> bool {
-    client_events(history)
-        .any(|event| &*event.f == "append" && matches!(event.value, Value::Int(_)))
+    client_events(history).any(|event| event.f == "append" && matches!(event.value, Value::Int(_)))
         && client_events(history).any(|event| {
-            is_read(&event.f)
+            is_read(event.f)
                 && event.kind == EventKind::Ok
                 && matches!(event.value, Value::String(_) | Value::Int(_))
         })

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use labrys_checker::{CheckError, CheckSpec, Question, rewrite};
+use labrys_checker::{CheckError, CheckSpec, Question};
 use labrys_history::{
-    Event, EventKind, History, Outcome, ReadOptions, Remedy, Value, code, is_read_by_a_model,
+    EventKind, EventRef, History, Outcome, ReadOptions, Remedy, Value, code, is_read_by_a_model,
 };
 
 /// Errors can be sentences that all differ, and a command must stay readable.
@@ -22,17 +22,17 @@ pub(super) fn as_unknown(
         return None;
     }
     let is_jepsen = history.source().is_jepsen;
-    let is_doubtful = |event: &Event| {
+    let is_doubtful = |event: EventRef<'_>| {
         event.kind == EventKind::Fail
             && event.process.is_client()
             && event
                 .error()
-                .is_some_and(|error| speaks_of_timeout(&event.f, error, &spec.read, is_jepsen))
-            && !question.model().is_some_and(|model| model.reads_state(&event.f))
+                .is_some_and(|error| speaks_of_timeout(event.f, error, &spec.read, is_jepsen))
+            && !question.model().is_some_and(|model| model.reads_state(event.f))
     };
-    let failures = || history.events().iter().filter(|event| is_doubtful(event));
-    let Event { index, f, .. } = failures().next()?;
-    let codes: BTreeSet<String> = failures().filter_map(Event::error).map(code).collect();
+    let failures = || history.events().iter().filter(|event| is_doubtful(*event));
+    let EventRef { index, f, .. } = failures().next()?;
+    let codes: BTreeSet<String> = failures().filter_map(EventRef::error).map(code).collect();
     let remedy = |code: String| Remedy::Outcome(code.into(), Some(Outcome::Info));
     let refusal = CheckError::Record {
         message: format!(
@@ -41,14 +41,10 @@ pub(super) fn as_unknown(
              the error means `info` or `fail`"
         ),
         offset: None,
-        event: Some(*index),
+        event: Some(index),
         remedies: codes.into_iter().take(MAX_REMEDIES).map(remedy).collect(),
     };
-    let history = rewrite::rewritten(history, |event| {
-        if is_doubtful(event) {
-            event.kind = EventKind::Info;
-        }
-    });
+    let history = history.rewritten(is_doubtful, |event| event.kind = EventKind::Info);
     Some((history, refusal))
 }
 

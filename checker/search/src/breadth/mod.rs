@@ -394,7 +394,7 @@ impl<'p, const W: usize> Breadth<'p, W> {
         self.next_check_at_work = self.compiled.work + steps * WORK_PER_STEP;
         account.set(self.bytes())?;
         let work = self.steps + self.compiled.steps;
-        account.report(work - std::mem::replace(&mut self.reported, work))
+        account.report(work - std::mem::replace(&mut self.reported, work), self.furthest)
     }
 
     /// Garbage-collects the path tree. Call only between levels, when the frontier and the

@@ -341,7 +341,7 @@ impl Checker for LeaseTtl {
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         refuse_shared_leases(&history.operations())?;
         let faults = Disturbances::of(history);
-        let leaders = history.named(Process::OBSERVER).filter(|event| &*event.f == "leader");
+        let leaders = history.named(Process::OBSERVER).filter(|event| event.f == "leader");
         let leaders_ns: Vec<u64> = leaders.map(|event| event.time_ns).collect();
         let updates = Updates::of(history);
         let mut leases = 0_u64;

@@ -9,7 +9,7 @@
 //! to show the version order ([`minimise`]). Each subset that it tries goes through the same
 //! isolation check as the original history.
 
-use labrys_history::{Event, History, Operation, Value};
+use labrys_history::{Event, EventRef, History, Operation, Value};
 use labrys_search::budget::Meter;
 use rustc_hash::FxHashMap;
 
@@ -179,11 +179,11 @@ impl<'h> Whole<'h> {
                     action == Action::Read && is_left_out(key, value)
                 })
         };
-        let rest_of = |event: &Event| {
-            let Some(steps) = event.value.as_sequence() else { return event.clone() };
+        let rest_of = |event: EventRef<'_>| {
+            let Some(steps) = event.value.as_sequence() else { return event.to_event() };
             let steps = steps.iter().enumerate().filter(|(position, _)| !is_removed(*position));
             let steps = steps.map(|(_, step)| self.without(step, &is_left_out)).collect();
-            Event { value: Value::Vector(steps), ..event.clone() }
+            Event { value: Value::Vector(steps), ..event.to_event() }
         };
         let ends =
             [Some(operation.invoke_index()), operation.completion().index()].into_iter().flatten();

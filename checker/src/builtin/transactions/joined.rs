@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use labrys_history::{History, Value};
+use labrys_history::{EventRef, History, Value};
 
 use super::history::initial_value;
 use crate::types::initial::Initial;
@@ -25,7 +25,7 @@ pub(super) fn as_one_database(history: &History, initial: &Initial) -> (History,
         };
         let ends =
             [Some(operation.invoke_index()), operation.completion().index()].into_iter().flatten();
-        for mut event in ends.filter_map(|index| history.event(index)).cloned() {
+        for mut event in ends.filter_map(|index| history.event(index)).map(EventRef::to_event) {
             event.key = None;
             if let Some(steps) = event.value.as_sequence() {
                 event.value = Value::Vector(steps.iter().map(&mut renamed).collect());

@@ -47,7 +47,7 @@ fn has_final_phase(history: &History) -> bool {
     let mut read_ns = None;
     let mut reads_throughout = false;
     for event in history.events().iter().filter(|event| event.process.is_client()) {
-        match (&*event.f, event.kind) {
+        match (event.f.as_str(), event.kind) {
             ("read" | "dequeue" | "poll" | "fetch", EventKind::Invoke) => {
                 read_ns = Some(event.time_ns)
             }

@@ -205,8 +205,8 @@ fn is_cut_short(history: &History) -> bool {
 /// Returns the index of the first event at or after `at_ns`, if any, as evidence.
 fn event_at(history: &History, at_ns: u64) -> Vec<u64> {
     let events = history.events();
-    let position = events.partition_point(|event| event.time_ns < at_ns);
-    events.get(position).map(|event| event.index).into_iter().collect()
+    let position = events.times_ns().partition_point(|time_ns| *time_ns < at_ns);
+    events.iter().nth(position).map(|event| event.index).into_iter().collect()
 }
 
 /// Returns the outages in time order, and the length of the measured interval.
@@ -345,7 +345,7 @@ mod tests {
 
     /// Adds faults, given as `(applied_ms, undone_ms)`.
     fn with_faults(history: History, faults: &[(u64, u64)]) -> History {
-        let mut events = history.into_events();
+        let mut events = history.events().to_vec();
         for (fault, (from_ms, to_ms)) in (0..).zip(faults) {
             for (ms, action) in [(from_ms, "apply"), (to_ms, "undo")] {
                 let value =
@@ -491,7 +491,7 @@ mod tests {
     #[test]
     fn the_success_rate_excludes_failed_conditions() {
         let operations = [(0, 10, true), (20, 30, false), (40, 50, true), (60, 70, true)];
-        let mut events = history(&operations, None).into_events();
+        let mut events = history(&operations, None).events().to_vec();
         for kind in [EventKind::Invoke, EventKind::Fail] {
             events.push(Event::new(0, 80_000_000, Process::Client(9), kind, "cas", Value::Nil));
         }

@@ -22,7 +22,7 @@ pub const RUN_COMPLETED: Observed = Observed { name: "run-completed", check: run
 fn run_completed(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
     let seen = well_formed(history)?;
     let is_truncated = seen.last().is_some_and(|(event, last)| {
-        *last != Observation::RunEnded || history.events().last() != Some(event)
+        *last != Observation::RunEnded || history.events().last() != Some(*event)
     });
     let stop = seen.into_iter().find_map(|(_, seen)| {
         let Observation::StoppedEarly { what, .. } = seen else { return None };

@@ -144,7 +144,7 @@ fn the_data_model_of_read_only_transactions_follows_from_their_values() {
     assert_eq!(meant_by(DataModel::ListAppend, "rx12, rx1"), Some(DataModel::ListAppend));
     assert_eq!(meant_by(DataModel::RwRegister, "rx1 ry, rx1"), Some(DataModel::RwRegister));
     // Some independent keys may have only reads.
-    let mut events = mini::history(DataModel::RwRegister, "wx1, rx").into_events();
+    let mut events = mini::history(DataModel::RwRegister, "wx1, rx").events().to_vec();
     events.iter_mut().for_each(|event| event.key = Some(Value::from(event.process.to_string())));
     let history = History::new(events).expect("a valid history");
     assert_eq!(DataModel::meant_by(&history, 9), Some(DataModel::RwRegister));
@@ -237,7 +237,8 @@ fn a_lost_append_is_blamed_on_the_first_read_that_missed_it() {
 fn the_shortest_cycle_at_the_requested_level_leads() {
     let mut events =
         mini::history(DataModel::ListAppend, "0: ax1 ay1; 1: ry1 az1; 2: rz1 rx; 3: rx1")
-            .into_events();
+            .events()
+            .to_vec();
     events.iter_mut().for_each(|event| event.time_ns = event.index * 100_000_000);
     let history = History::new(events).expect("a valid history");
     let verdict = check_operations(&history, Isolation::of(DataModel::ListAppend));
@@ -293,7 +294,7 @@ fn unwritten_values_may_be_initial() {
 #[test]
 fn an_initial_value_by_independent_key_is_that_of_a_whole_database() {
     let check_under_7 = |data, text: &str, initial: &str| {
-        let mut events = mini::history(data, text).into_events();
+        let mut events = mini::history(data, text).events().to_vec();
         events.iter_mut().for_each(|event| event.key = Some(Value::Int(7)));
         let history = History::new(events).expect("a valid history");
         let initial = read_value(initial).expect("a value");

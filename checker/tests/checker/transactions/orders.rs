@@ -116,7 +116,7 @@ fn exchange_two_values(history: History, rng: &mut Rng) -> History {
         }
         _ => step.clone(),
     };
-    let mut events = history.into_events();
+    let mut events = history.events().to_vec();
     for event in events.iter_mut().filter(|event| event.kind == EventKind::Ok) {
         let steps = event.value.as_sequence().unwrap_or_default().iter().map(with_other_value);
         event.value = Value::vector(steps.collect::<Vec<Value>>());

@@ -189,7 +189,7 @@ fn a_value_that_no_operation_wrote_violates_everything() {
 #[test]
 fn a_failed_cas_is_a_read_if_it_reports_the_value_found() {
     let validity = |found: Value| {
-        let mut events = history_of(&parse("0wx1 0wx2 1rx2")).into_events();
+        let mut events = history_of(&parse("0wx1 0wx2 1rx2")).events().to_vec();
         let argument = Value::vector([Value::Int(2), Value::Int(3)]);
         for (kind, value, error) in [
             (EventKind::Invoke, argument, None),
@@ -223,7 +223,7 @@ fn an_inferred_initial_value_is_unique_per_key() {
 
 #[test]
 fn the_value_of_a_failed_write_is_initial_only_if_the_user_allows_it() {
-    let mut events = history_of(&parse("0wx5 1rx5 0wy1 1ry1")).into_events();
+    let mut events = history_of(&parse("0wx5 1rx5 0wy1 1ry1")).events().to_vec();
     events[1].kind = EventKind::Fail;
     let history = History::new(events).expect("a valid history");
     for (initial, validity) in [

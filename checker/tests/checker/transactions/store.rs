@@ -275,7 +275,7 @@ fn long_histories_with_large_components_are_checked_to_the_end() {
 
 /// Returns `history` with its sessions one after another, as in the formats that record no times.
 fn without_times(history: History) -> History {
-    let mut events = history.into_events();
+    let mut events = history.events().to_vec();
     events.sort_by_key(|event| event.process.to_string());
     let renumbered =
         (0..).zip(events).map(|(index, event)| Event { index, time_ns: index, ..event });

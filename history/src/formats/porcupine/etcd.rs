@@ -23,7 +23,7 @@ use crate::diagnostic::{Diagnostic, visible};
 use crate::event::unsigned;
 use crate::foreign::{ForeignEvent, Recorded};
 use crate::functions::argument_of;
-use crate::read::Reader;
+use crate::reader::Reader;
 use crate::record::Content;
 use crate::times::Time;
 use crate::{EventKind, Process, ReadOptions, Value};
@@ -113,7 +113,7 @@ impl Requests {
                 if let Some(other) = other {
                     let steps = self.steps_of_transaction(transaction, response, other);
                     let other = record(steps, outcome.clone(), None, call_ns, return_ns);
-                    reader.push_record(Ok(other), offset)?;
+                    reader.batch.push_record(Ok(other), offset)?;
                 }
                 self.steps_of_transaction(transaction, response, branch)
             }
@@ -132,13 +132,13 @@ impl Requests {
         let existing = std::mem::take(&mut self.existing);
         if outcome.0 == EventKind::Ok {
             for key in &existing {
-                reader.push_record(Ok(existence(key.clone(), call_ns, return_ns)), offset)?;
+                reader.batch.push_record(Ok(existence(key.clone(), call_ns, return_ns)), offset)?;
             }
         }
         if steps.is_empty() && !existing.is_empty() {
             return Ok(());
         }
-        reader.push_record(
+        reader.batch.push_record(
             Ok(record(steps, outcome, Some(Process::Client(client)), call_ns, return_ns)),
             offset,
         )
@@ -232,7 +232,7 @@ impl Requests {
             keys.dedup();
             for key in keys {
                 let deletion = vec![[Value::keyword("w"), key, Value::Nil]];
-                reader.push_record(
+                reader.batch.push_record(
                     Ok(record(deletion, (EventKind::Info, None), None, call_ns, None)),
                     offset,
                 )?;

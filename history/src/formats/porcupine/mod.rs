@@ -22,7 +22,8 @@ use crate::functions::{is_update, mapped, only_returns};
 use crate::json::Fields;
 use crate::json::objects;
 use crate::names::Names;
-use crate::read::Reader;
+use crate::parts::Parsed;
+use crate::reader::Reader;
 use crate::record::{Content, Interpreter, Record};
 use crate::{Format, ReadOptions, Text, Value, code};
 
@@ -50,7 +51,7 @@ pub(super) fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
         for (name, value) in operation.into_fields(reader.options) {
             interpreter
                 .add(&mut record, &name, value)
-                .map_err(|message| reader.refuse(offset, message))?;
+                .map_err(|message| reader.batch.refuse(offset, message))?;
         }
         let mut record = interpreter.interpret(&mut record);
         if let Ok(Content::Operation { argument, completion, .. }) = &mut record
@@ -58,20 +59,28 @@ pub(super) fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
         {
             empty_text_is_absent(argument, completion);
         }
-        reader.push_record(record, offset)
+        reader.batch.push_record(record, offset)
     };
-    for object in objects::read_all(
+    for Parsed { base, items, end } in objects::read_all(
         reader.utf8_span()?,
         "an operation: a JSON object",
-        Names::default,
+        || (Names::default(), Vec::new()),
         |json, names| json.deserialize_map(Fields(names)),
+        |objects, fields, offset| {
+            objects.push((offset, fields));
+            Ok(())
+        },
     ) {
-        let (offset, fields) = object?;
-        if let Some((operation, offset)) =
-            events.accept(fields, offset).map_err(|message| reader.refuse(offset, message))?
-        {
-            push(reader, operation, offset)?;
+        for (offset, fields) in items {
+            let offset = base + offset;
+            let accepted = events.accept(fields, offset);
+            if let Some((operation, offset)) =
+                accepted.map_err(|message| reader.batch.refuse(offset, message))?
+            {
+                push(reader, operation, offset)?;
+            }
         }
+        end?;
     }
     reader.source.untimed += events.position.unsigned_abs();
     for (operation, offset) in events.into_open() {

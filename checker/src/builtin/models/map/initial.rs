@@ -31,7 +31,7 @@ pub(super) fn candidates(operations: &[Operation<'_>]) -> Candidates {
     let accesses =
         TimedCall::all(&prepared(operations), operations, |mut steps| Some(steps.pop()?.action));
     let mut candidates = register_initial::candidates(&accesses);
-    let key = operations.iter().flat_map(meaning::keys).next().unwrap_or_default();
+    let key = operations.iter().flat_map(meaning::keys).next().cloned().unwrap_or_default();
     for value in &mut candidates.values {
         // By itself, a map would give the values of several keys.
         if matches!(value, Value::Map(_)) {

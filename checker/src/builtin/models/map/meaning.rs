@@ -22,7 +22,7 @@ pub(super) fn stores_vector(operation: &Operation) -> bool {
             .iter()
             .filter_map(MicroOp::parse)
             .any(|step| stores(step.f, step.value)),
-        f => argument(operation).is_some_and(|(_, value)| stores(f, &value)),
+        f => argument(operation).is_some_and(|(_, value)| stores(f, value)),
     }
 }
 
@@ -33,31 +33,28 @@ pub(super) fn steps<'h>(operation: &Operation<'h>) -> &'h [Value] {
 }
 
 /// Returns the keys of an operation. A malformed operation has none; [`of`] reports it.
-pub(super) fn keys(operation: &Operation) -> Vec<Value> {
-    match operation.f() {
-        "txn" => {
-            let key = |step: &Value| step.as_sequence().and_then(|step| step.get(1)).cloned();
-            steps(operation).iter().filter_map(key).collect()
-        }
-        "get" | "read" | "delete" | "remove" => vec![single_key(operation)],
-        _ => argument(operation).map(|(key, _)| key).into_iter().collect(),
-    }
+pub(super) fn keys<'h>(operation: &Operation<'h>) -> impl Iterator<Item = &'h Value> + use<'h> {
+    let (steps, single) = match operation.f() {
+        "txn" => (steps(operation), None),
+        "get" | "read" | "delete" | "remove" => (&[][..], Some(single_key(operation))),
+        _ => (&[][..], argument(operation).map(|(key, _)| key)),
+    };
+    single.into_iter().chain(steps.iter().filter_map(|step| step.as_sequence()?.get(1)))
 }
 
 /// Returns the key of an operation whose only argument is the key.
-fn single_key(operation: &Operation) -> Value {
+fn single_key<'h>(operation: &Operation<'h>) -> &'h Value {
     match (operation.key(), operation.value().as_sequence()) {
-        (Some(key), _) => key.clone(),
-        (None, Some([key, Value::Nil])) => key.clone(),
-        (None, _) => operation.value().clone(),
+        (Some(key), _) | (None, Some([key, Value::Nil])) => key,
+        (None, _) => operation.value(),
     }
 }
 
 /// Returns the key and the argument of an operation that has both.
-fn argument(operation: &Operation) -> Option<(Value, Value)> {
+fn argument<'h>(operation: &Operation<'h>) -> Option<(&'h Value, &'h Value)> {
     match (operation.key(), operation.value().as_sequence()) {
-        (Some(key), _) => Some((key.clone(), operation.value().clone())),
-        (None, Some([key, argument])) => Some((key.clone(), argument.clone())),
+        (Some(key), _) => Some((key, operation.value())),
+        (None, Some([key, argument])) => Some((key, argument)),
         (None, _) => None,
     }
 }
@@ -76,7 +73,7 @@ pub(super) fn of(
         }
         "get" | "read" => {
             let key = single_key(operation);
-            let meaning = get(operation, &key, has_vectors);
+            let meaning = get(operation, key, has_vectors);
             (key, meaning)
         }
         "delete" | "remove" => {
@@ -84,11 +81,11 @@ pub(super) fn of(
         }
         "put" | "write" => {
             let (key, value) = with_argument()?;
-            (key, shape::of_update(operation, RegisterCall::Write(value)))
+            (key, shape::of_update(operation, RegisterCall::Write(value.clone())))
         }
         "append" => {
             let (key, value) = with_argument()?;
-            (key, shape::of_update(operation, RegisterCall::Append(value)))
+            (key, shape::of_update(operation, RegisterCall::Append(value.clone())))
         }
         "cas" => {
             let (key, pair) = with_argument()?;
@@ -100,7 +97,7 @@ pub(super) fn of(
         "txn" => return transaction(model, operation),
         _ => return Err(model.unknown_function(operation)),
     };
-    Ok(meaning.map(|action| vec![MapStep { key, action }]))
+    Ok(meaning.map(|action| MapCall::from([MapStep { key: key.clone(), action }])))
 }
 
 fn get(operation: &Operation, key: &Value, has_vectors: bool) -> Meaning<RegisterCall> {

@@ -37,6 +37,7 @@ mod meaning;
 mod parts;
 
 use labrys_history::{Operation, Value};
+use smallvec::SmallVec;
 
 use super::register::{CAS_REGISTER, REGISTER};
 use super::{RegisterCall, shape};
@@ -103,8 +104,8 @@ pub struct MapStep {
     pub action: RegisterCall,
 }
 
-/// A call: steps that take effect atomically.
-pub type MapCall = Vec<MapStep>;
+/// A call: steps that take effect atomically. Most calls have one.
+pub type MapCall = SmallVec<MapStep, 1>;
 
 /// The models `kv` and `multi-register`.
 #[derive(Clone, Debug)]

@@ -46,8 +46,8 @@ impl Parts {
 
     pub(super) fn part_of(&self, operation: &Operation) -> Option<Value> {
         let Some(names) = &self.names else { return operation.key().cloned() };
-        let first = meaning::keys(operation).into_iter().next();
-        let part = first.and_then(|key| names.get(&key).cloned());
+        let first = meaning::keys(operation).next();
+        let part = first.and_then(|key| names.get(key).cloned());
         let outer = if operation.f() == "txn" { operation.key() } else { None };
         shape::part_within(outer, part)
     }
@@ -75,8 +75,10 @@ fn names(operations: &[Operation]) -> FxHashMap<Value, Value> {
             connected.union(*first.get_or_insert(position), position);
         }
     }
-    let mut by_part: Vec<(usize, Value)> =
-        positions.into_iter().map(|(key, position)| (connected.find(position), key)).collect();
+    let mut by_part: Vec<(usize, Value)> = positions
+        .into_iter()
+        .map(|(key, position)| (connected.find(position), key.clone()))
+        .collect();
     by_part.sort_unstable();
     let mut names = FxHashMap::default();
     for part in by_part.chunk_by(|a, b| a.0 == b.0) {

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use labrys_history::{Event, EventKind, Operation, OrderBy, Process, Value};
+use labrys_history::{Event, EventKind, History, Operation, OrderBy, Process, Value};
 use labrys_seed::Rng;
 use rand::RngExt as _;
 
@@ -140,17 +140,12 @@ pub fn assert_linearization<O: Object>(
     assert_eq!(missing, None, "{order:?}: {ops:#?}");
 }
 
-/// The invocation and the completion of each operation.
-pub struct Recorded(Vec<(Event, Event)>);
+/// A history for each operation, because their indices interleave.
+pub struct Recorded(Vec<History>);
 
 impl Recorded {
     pub fn operations(&self) -> Vec<Operation<'_>> {
-        self.0
-            .iter()
-            .filter_map(|(invocation, completion)| {
-                Operation::new(invocation, Some(completion), OrderBy::Time)
-            })
-            .collect()
+        self.0.iter().flat_map(History::each_operation).collect()
     }
 }
 
@@ -179,7 +174,7 @@ pub fn recorded(ops: &[Op]) -> Recorded {
             }
             Outcome::Crashed => completion(EventKind::Info, &op.call.argument),
         };
-        (invocation, completion)
+        History::from_validated(vec![invocation, completion]).ordered_by(OrderBy::Time)
     });
     Recorded(recorded.collect())
 }

@@ -230,7 +230,7 @@ impl FaultDriver {
 
     /// Takes a step of the plan, and returns its last event.
     fn take_planned_step(&self, op: &Op) -> Result<Event> {
-        let invocation = FaultEvent::read(&events::draft_of(op).at(0, 0));
+        let invocation = FaultEvent::read((&events::draft_of(op).at(0, 0)).into());
         let planned = invocation.id.and_then(|id| self.planned(id));
         let (planned, action) =
             planned.zip(invocation.action).context("this is not a step of the plan")?;

@@ -57,7 +57,7 @@ pub(super) struct SamplingLeaders {
 
 impl EventSink for SamplingLeaders {
     fn record(&self, draft: Draft) -> Result<Event, RecordError> {
-        let step = FaultEvent::read(&draft.clone().at(0, 0));
+        let step = FaultEvent::read((&draft.clone().at(0, 0)).into());
         if matches!(step.family, Family::Partition | Family::Pause | Family::Kill)
             && (step.action, step.phase) == (Some(Action::Undo), Some(Phase::Invoke))
         {

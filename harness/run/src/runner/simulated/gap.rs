@@ -147,7 +147,7 @@ impl Failure<'_> {
         let mut text = std::fs::read(&path).with_context(|| path.display().to_string())?;
         let last_line = text.trim_ascii_end().iter().rposition(|byte| *byte == b'\n');
         text.truncate(last_line.map_or(0, |end| end + 1));
-        let mut moved = last.clone();
+        let mut moved = last.to_event();
         moved.index += 1;
         write_json_lines(&mut text, [&observation.draft().at(last.index, last.time_ns), &moved])?;
         write_file(&path, text)
