@@ -87,7 +87,7 @@ fn main() -> ExitCode {
     let is_check = std::env::args_os().nth(1).is_some_and(|word| word == "check");
     let parser = if is_check { Cli::command() } else { command() };
     #[cfg(target_os = "linux")]
-    let parser = if std::env::args_os().any(|word| word == "--help") {
+    let parser = if !is_check && std::env::args_os().any(|word| word == "--help") {
         commands::help::condense(parser)
     } else {
         parser

@@ -3,7 +3,7 @@
 //! Each record goes straight into the compact [`Events`](crate::Events). The threads that parse a
 //! long file fill a batch each, and those are appended in order.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::diagnostic::Diagnostic;
 use crate::foreign::{ForeignEvent, Recorded};
@@ -24,8 +24,11 @@ pub(crate) struct Batch {
     pub(crate) operations: usize,
     /// Times that are not integers, by position in `raw`.
     pub(crate) fractions: Vec<(usize, Time)>,
-    /// The fields that need an option, each with the offset of its first record.
-    unknown: BTreeMap<Text, usize>,
+    /// The fields that need an option, in the order in which they were found, each with the offset
+    /// of its first record.
+    unknown: Vec<(Text, usize)>,
+    /// The names in `unknown`.
+    unknown_names: BTreeSet<Text>,
     pub(crate) seen: Seen,
 }
 
@@ -116,9 +119,11 @@ impl Batch {
         Ok(())
     }
 
-    /// Appends a batch whose offsets count from `base`. The result is that of pushing its records.
+    /// Appends a batch whose offsets count from `base`. Up to the first error, the result is that
+    /// of pushing its records.
     pub(crate) fn append(&mut self, next: Batch, base: usize) -> Result<(), Diagnostic> {
-        let Batch { raw, file: _, operations, fractions, unknown, seen } = next;
+        let Batch { raw, file: _, operations, fractions, unknown, unknown_names: _, seen } = next;
+        // Only the two events of a whole operation come from one record.
         let begins_with_operation = matches!(raw.origins[..], [a, b, ..] if a.offset == b.offset);
         let has_other_form =
             !self.raw.events.is_empty() && (self.operations > 0) != begins_with_operation;
@@ -158,14 +163,16 @@ impl Batch {
 
     pub(crate) fn add_unknown(&mut self, fields: impl IntoIterator<Item = Text>, offset: usize) {
         for field in fields {
-            self.unknown.entry(field).or_insert(offset);
+            if self.unknown_names.insert(field.clone()) {
+                self.unknown.push((field, offset));
+            }
         }
     }
 
     /// Returns the offset of the first record with a field that needs an option, and all such
     /// fields.
     pub(crate) fn unknown(&self) -> Option<(usize, BTreeSet<Text>)> {
-        Some((*self.unknown.values().min()?, self.unknown.keys().cloned().collect()))
+        Some((self.unknown.first()?.1, self.unknown_names.clone()))
     }
 }
 

@@ -27,11 +27,11 @@ pub(crate) fn expand_drains(raw: &mut RawEvents) -> Result<bool, Diagnostic> {
         return Err(raw.error_at(position, "expected the drained values as the result of `drain`"));
     }
     let mut drains = Drains::of(&raw.events);
-    let RawEvents { events, origins } = std::mem::take(raw);
-    for (position, (event, origin)) in events.iter().zip(origins).enumerate() {
+    let RawEvents { mut events, origins } = std::mem::take(raw);
+    for (position, origin) in origins.into_iter().enumerate() {
         match drains.parts.remove(&position) {
             Some(parts) => parts.into_iter().for_each(|part| raw.push(part, origin)),
-            None => raw.push(event.to_event(), origin),
+            None => raw.push(events.take(position), origin),
         }
     }
     raw.events.renumber();
@@ -148,13 +148,10 @@ fn count_missing_values(events: &Events) -> usize {
             _ => {}
         }
     }
-    let taken = events.iter().filter(|event| event.kind == EventKind::Ok).map(|event| match event
-        .f
-        .as_str()
-    {
+    let taken = |event: EventRef<'_>| match event.f.as_str() {
         "dequeue" => usize::from(!event.value.is_nil()),
         DRAIN => drained(event.value).unwrap_or_default().len(),
         _ => 0,
-    });
-    left.saturating_sub(taken.sum())
+    };
+    left.saturating_sub(events.iter().filter(|event| event.kind == EventKind::Ok).map(taken).sum())
 }

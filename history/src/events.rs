@@ -2,13 +2,14 @@
 //!
 //! A pass over millions of events is limited by the speed of the memory, and most passes want only
 //! one or two fields. So each field is a column of its own. Processes and functions are numbers,
-//! and a column that a history does not use takes no memory. An event without a key or details
-//! takes 36 bytes.
+//! and a column that a history does not use takes no memory. An event takes 36 bytes if it has
+//! neither a key nor details, and its index is its position.
 
 use std::fmt;
-use std::hash::Hash;
+use std::hash::{BuildHasher as _, Hash};
 
-use rustc_hash::FxHashMap;
+use hashbrown::HashTable;
+use rustc_hash::FxBuildHasher;
 
 use crate::{Details, Event, EventKind, EventRef, Process, Text, Value};
 
@@ -222,12 +223,19 @@ impl Events {
     /// Keeps only the events at `positions`, which must be distinct, in that order.
     pub(crate) fn select(&mut self, positions: &[u32]) {
         let shift = |(to, &from): (u64, &u32)| self.index(from as usize).wrapping_sub(to);
-        self.shifts = Rare((0..).zip(positions).map(shift).collect());
+        let shifts = Rare((0..).zip(positions).map(shift).collect());
+        self.select_and_renumber(positions);
+        self.shifts = shifts;
+    }
+
+    /// Like [`Events::select`], but the index of each event becomes its new position.
+    pub(crate) fn select_and_renumber(&mut self, positions: &[u32]) {
+        self.renumber();
+        self.keys.select(self.len(), positions);
+        self.details.select(self.len(), positions);
         self.heads = positions.iter().map(|&from| self.heads[from as usize]).collect();
         select(&mut self.times_ns, positions);
         select(&mut self.values, positions);
-        self.keys.select(positions);
-        self.details.select(positions);
     }
 
     /// Frees the spare capacity.
@@ -238,6 +246,8 @@ impl Events {
         self.shifts.shrink_to_fit();
         self.keys.shrink_to_fit();
         self.details.shrink_to_fit();
+        self.processes.all.shrink_to_fit();
+        self.functions.all.shrink_to_fit();
     }
 
     #[inline]
@@ -426,9 +436,11 @@ impl<T: Default + PartialEq> Rare<T> {
         }
     }
 
-    fn select(&mut self, positions: &[u32]) {
+    /// Applies [`select`] to a column of `length` events.
+    fn select(&mut self, length: usize, positions: &[u32]) {
         if !self.0.is_empty() {
-            self.0 = positions.iter().map(|&from| self.take(from as usize)).collect();
+            self.0.resize_with(length, T::default);
+            select(&mut self.0, positions);
         }
     }
 
@@ -443,22 +455,28 @@ impl<T: Default + PartialEq> Rare<T> {
 #[derive(Clone)]
 struct Numbered<T> {
     all: Vec<T>,
-    numbers: FxHashMap<T, u32>,
+    /// The positions in `all`, by the hash of the value there.
+    numbers: HashTable<u32>,
 }
 
 impl<T> Default for Numbered<T> {
     fn default() -> Numbered<T> {
-        Numbered { all: Vec::new(), numbers: FxHashMap::default() }
+        Numbered { all: Vec::new(), numbers: HashTable::new() }
     }
 }
 
-impl<T: Clone + Eq + Hash> Numbered<T> {
+impl<T: Eq + Hash> Numbered<T> {
     #[inline]
     fn number(&mut self, value: T) -> u32 {
-        *self.numbers.entry(value).or_insert_with_key(|value| {
-            self.all.push(value.clone());
-            u32::try_from(self.all.len() - 1).expect("each belongs to an event")
-        })
+        let Numbered { all, numbers } = self;
+        let hash = FxBuildHasher.hash_one(&value);
+        if let Some(number) = numbers.find(hash, |&number| all[number as usize] == value) {
+            return *number;
+        }
+        let number = u32::try_from(all.len()).expect("each belongs to an event");
+        all.push(value);
+        numbers.insert_unique(hash, number, |&other| FxBuildHasher.hash_one(&all[other as usize]));
+        number
     }
 
     /// Returns the number that each value of `other` has here.

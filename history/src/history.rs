@@ -41,11 +41,11 @@ impl History {
     /// invariants.
     #[must_use]
     pub fn with_events(&self, events: Vec<Event>) -> History {
-        self.with(events.into())
+        self.with_columns(events.into())
     }
 
     /// See [`History::with_events`].
-    pub(crate) fn with(&self, events: Events) -> History {
+    pub(crate) fn with_columns(&self, events: Events) -> History {
         History {
             events,
             order_by: self.order_by,
@@ -64,7 +64,7 @@ impl History {
     ) -> History {
         let mut events = self.events.clone();
         events.change_each(is_chosen, change);
-        self.with(events)
+        self.with_columns(events)
     }
 
     pub(crate) fn with_source(self, source: Source) -> History {
@@ -108,11 +108,11 @@ impl History {
     /// Validates `events`. The error has the position of the first event that violates an
     /// invariant.
     pub fn new(events: Vec<Event>) -> Result<History, (usize, Problem)> {
-        History::validated(events.into())
+        History::from_columns(events.into())
     }
 
     /// See [`History::new`].
-    pub(crate) fn validated(events: Events) -> Result<History, (usize, Problem)> {
+    pub(crate) fn from_columns(events: Events) -> Result<History, (usize, Problem)> {
         let index = validated_index(&events)?;
         Ok(History { events, index: index.into(), ..History::default() })
     }

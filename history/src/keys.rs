@@ -134,6 +134,6 @@ impl History {
         let mut events = self.events().clone();
         split(&mut events, false).ok()?;
         source.assumptions.push(ASSUMPTION.to_owned());
-        Some(self.with(events).with_source(source))
+        Some(self.with_columns(events).with_source(source))
     }
 }

@@ -2,7 +2,8 @@
 //! validates them, and knows no model or system.
 //!
 //! A *history* is a list of [`Event`]s. A client operation is a pair of them: an *invocation* and a
-//! *completion* (`ok`, `fail` or `info`) of the same process. The terms are Jepsen's.
+//! *completion* (`ok`, `fail` or `info`) of the same process. The terms are Jepsen's. A [`History`]
+//! holds its events in the columns of [`Events`], and lends each as an [`EventRef`].
 //!
 //! The readers check these invariants of a [`History`], and the recorder maintains them:
 //! - Timestamps never decrease.

@@ -49,9 +49,9 @@ pub(crate) fn add_invocations(
     if raw.events.iter().any(EventRef::is_invocation) || !raw.events.iter().any(is_result) {
         return false;
     }
-    let RawEvents { events, origins } = std::mem::take(raw);
-    for (completion, origin) in events.iter().zip(origins) {
-        let mut completion = Event { index: MISSING, time_ns: 0, ..completion.to_event() };
+    let RawEvents { mut events, origins } = std::mem::take(raw);
+    for (position, origin) in origins.into_iter().enumerate() {
+        let mut completion = Event { index: MISSING, time_ns: 0, ..events.take(position) };
         if completion.process.is_client() {
             if lacks_clients {
                 completion.process = Process::Client(raw.events.len() as u64 / 2);

@@ -279,7 +279,7 @@ impl<'h> Operation<'h> {
     }
 
     /// Returns all that the operation consists of.
-    fn parts(&self) -> (EventRef<'h>, Option<EventRef<'h>>, OrderBy) {
+    fn content(&self) -> (EventRef<'h>, Option<EventRef<'h>>, OrderBy) {
         let completion = self.completed().map(|position| self.events().at(position));
         (self.events().at(self.invoked()), completion, self.order_by())
     }
@@ -287,7 +287,7 @@ impl<'h> Operation<'h> {
 
 impl PartialEq for Operation<'_> {
     fn eq(&self, other: &Self) -> bool {
-        self.parts() == other.parts()
+        self.content() == other.content()
     }
 }
 
@@ -295,7 +295,7 @@ impl Eq for Operation<'_> {}
 
 impl fmt::Debug for Operation<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (invocation, completion, order_by) = self.parts();
+        let (invocation, completion, order_by) = self.content();
         (formatter.debug_struct("Operation"))
             .field("invocation", &invocation)
             .field("completion", &completion)

@@ -91,7 +91,7 @@ impl History {
             *time_ns = event.field(ORIGINAL_TIME).and_then(unsigned).unwrap_or(*time_ns);
         }
         let order_by = raw.sort_by_time().ok()?;
-        Some(self.with(raw.events).ordered_by(order_by))
+        Some(self.with_columns(raw.events).ordered_by(order_by))
     }
 }
 
@@ -395,8 +395,8 @@ impl RawEvents {
                 order_by = OrderBy::Time;
             }
         }
-        self.select(&order);
-        self.events.renumber();
+        self.events.select_and_renumber(&order);
+        select(&mut self.origins, &order);
         Ok(order_by)
     }
 

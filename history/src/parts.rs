@@ -34,7 +34,7 @@ pub(crate) struct Parsed<T> {
     pub(crate) base: usize,
     pub(crate) items: T,
     /// The error that follows the items, if there is one. Its offset is one in the text.
-    pub(crate) end: Result<(), Diagnostic>,
+    pub(crate) result: Result<(), Diagnostic>,
 }
 
 /// The result of parsing one part.
@@ -86,13 +86,13 @@ impl<T> Part<T> {
     }
 
     fn at(self, base: usize) -> Parsed<T> {
-        let end = match self.next {
+        let result = match self.next {
             Next::Item(_) | Next::End => Ok(()),
             Next::Malformed(error) | Next::Refused(error) => {
                 Err(Diagnostic { offset: base + error.offset, ..error })
             }
         };
-        Parsed { base, items: self.items, end }
+        Parsed { base, items: self.items, result }
     }
 }
 

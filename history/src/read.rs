@@ -156,7 +156,7 @@ impl Input {
         let lines_are_events = self.files.len() == 1 && self.lines_are_events(&raw);
         // The spare capacity would count against the memory limit.
         raw.events.shrink_to_fit();
-        let history = History::validated(raw.events).map_err(|(position, problem)| {
+        let history = History::from_columns(raw.events).map_err(|(position, problem)| {
             let location = self.location(raw.origins[position].offset);
             ReadError::Inconsistent { location, problem }
         })?;

@@ -89,7 +89,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns a function that makes an empty batch for a part of the open file.
-    pub(crate) fn batches(&self) -> impl Fn() -> Batch + Sync + use<> {
+    pub(crate) fn batch_maker(&self) -> impl Fn() -> Batch + Sync + use<> {
         // Growing would copy the columns. Few events take less than 32 bytes of text.
         let events = self.range.len().min(PART_BYTES) / 32;
         let file = self.batch.file;
@@ -101,7 +101,9 @@ impl<'a> Reader<'a> {
         &mut self,
         mut parts: impl Iterator<Item = Parsed<Batch>>,
     ) -> Result<(), Diagnostic> {
-        parts.try_for_each(|Parsed { base, items, end }| self.batch.append(items, base).and(end))
+        parts.try_for_each(|Parsed { base, items, result }| {
+            self.batch.append(items, base).and(result)
+        })
     }
 
     pub(crate) fn warn(&mut self, offset: usize, message: impl Into<String>) {
@@ -176,13 +178,8 @@ impl<'a> Reader<'a> {
         if keeps_extras && !has_metadata && format == Format::JsonLines {
             self.apply_results();
         }
-        let mut processes = self
-            .batch
-            .raw
-            .events
-            .iter()
-            .map(|event| event.process)
-            .filter(|process| process.is_client());
+        let events = self.batch.raw.events.iter();
+        let mut processes = events.map(|event| event.process).filter(|process| process.is_client());
         let first = processes.next();
         let has_processes =
             first != Some(&Process::Client(0)) || processes.any(|process| Some(process) != first);

@@ -111,7 +111,7 @@ impl History {
         if let Some(first) = self.events().iter().position(|event| event.process.is_client()) {
             events.change(first, |event| event.add_extra(FIELD, Value::fields(fields)));
         }
-        self.with(events)
+        self.with_columns(events)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Compares the defaults that the pages state in their own words with those of the program.
 
 use std::path::Path;
+use std::time::{Duration, SystemTime};
 
 use labrys_checker::transactions::Assumption;
 use labrys_checker::transactions::sessions::Guarantee;
@@ -41,12 +42,14 @@ fn statements() -> Vec<(&'static str, String)> {
     let mut assumptions = Assumption::NAMED.into_iter();
     let (assumption, _) = assumptions.find(|(_, named)| *named == Assumption::default()).unwrap();
     let machines = Inventory::default();
+    let memory = if labrys_import::memory::BUDGET_DIVISOR == 2 { "half" } else { "another share" };
     vec![
         ("../ARCHITECTURE.md", format!("`{}` is the default", fixed.system)),
         ("faults.md", format!("more than {} % of the time", tables::OUTAGE_BUDGET)),
         ("faults.md", format!("or {} % for a service", tables::SERVICE_OUTAGE_BUDGET)),
         ("faults.md", format!("On `{}`, the default,", disk_of(&example))),
         ("faults.md", format!("On `{}`, the default for the reference store", disk_of(&test))),
+        ("limits.md", format!("by default {memory} of the machine's")),
         ("own-faults.md", format!("by default `{}`", own_fault.target)),
         ("own-tests.md", format!("It has {} nodes unless", test.nodes)),
         ("own-tests.md", format!("by default {} minutes", test.time_limit.as_secs() / 60)),
@@ -72,4 +75,34 @@ fn the_pages_state_the_defaults_of_the_program() {
     };
     let missing: Vec<_> = statements().into_iter().filter(is_missing).collect();
     assert!(missing.is_empty(), "these pages must say: {missing:#?}");
+}
+
+/// `docs/own-tests.md` and the reference of campaigns say so.
+#[test]
+fn the_simulated_date_is_tomorrows() {
+    const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+    let day_of = |time: SystemTime| {
+        time.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs() / DAY.as_secs()
+    };
+    let before = day_of(SystemTime::now());
+    let date = resolved("testbed = 'sim'").date().unwrap();
+    // Midnight may pass meanwhile.
+    assert!((before + 1..=day_of(SystemTime::now()) + 1).contains(&day_of(date)), "{date:?}");
+    assert_eq!(date, SystemTime::UNIX_EPOCH + DAY * day_of(date) as u32);
+}
+
+/// `sdk/rust/README.md` says so.
+#[test]
+fn the_rust_library_needs_only_a_hash_table_by_default() {
+    let required = |manifest: &str| -> Vec<String> {
+        let manifest: toml::Table = manifest.parse().unwrap();
+        assert!(manifest.get("features").and_then(|features| features.get("default")).is_none());
+        let all = manifest["dependencies"].as_table().unwrap().iter();
+        let required = all.filter(|(_, dependency)| dependency.get("optional").is_none());
+        required.map(|(name, _)| name.clone()).collect()
+    };
+    let library = required(include_str!("../../sdk/rust/Cargo.toml"));
+    assert_eq!(library, ["labrys-search", "rustc-hash"]);
+    let search = required(include_str!("../../checker/search/Cargo.toml"));
+    assert_eq!(search, ["hashbrown", "rustc-hash"]);
 }

@@ -277,6 +277,9 @@ fn an_error_in_a_fault_is_neither_a_violation_nor_a_pass() {
     finished.expect_code(USAGE).expect_words(&["Add \"power-cut\" to the fault's `needs`"]);
     let (_project, finished) = with_body("n1.restart(arguments=['--wrong'])", "");
     finished.expect_code(USAGE).expect_words(&["gave up in each turn", "n1 has exited"]);
+    // A wait without a timeout of its own has that of the recovery.
+    let (_project, finished) = with_body("n1.wait_for_exit()", "");
+    finished.expect_code(USAGE).expect_words(&["waited 3.0 s for n1"]);
     let (_project, finished) = with_body("raise labrys.Decline('not today')", "");
     finished.expect_code(UNKNOWN);
 }

@@ -21,13 +21,17 @@ static AVAILABLE_BYTES: LazyLock<Option<u64>> = LazyLock::new(|| {
     String::from_utf8_lossy(&output.stdout).trim().parse().ok()
 });
 
+/// By default, a check may take the available memory divided by this. The rest is for what it does
+/// not count, and for other programs.
+pub const BUDGET_DIVISOR: usize = 2;
+
 /// Returns half of the available memory, which is the minimum of `MemTotal`, all cgroup limits and
 /// `ulimit -d` and `-v`. macOS has `hw.memsize` instead. Returns 1 GiB if none of these is known.
 pub fn memory_budget_bytes() -> usize {
     let limits = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
     let available = limits.into_iter().flatten().chain(*AVAILABLE_BYTES).min();
     let bytes = available.map_or(2 << 30, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
-    bytes / 2
+    bytes / BUDGET_DIVISOR
 }
 
 /// Returns the smallest known limit, reading kernel files through `read`.

@@ -4,7 +4,7 @@
 //! ([`crate::best_first`]), the guided search ([`crate::guided`]), the merged sweep
 //! ([`crate::sweep`]), and a *main* lane with the depth-first and breadth-first searches under
 //! [`crate::refine`]. Work is counted in steps, not in time, so the same lane wins on every
-//! machine.
+//! machine, unless it is so slow that the main lane reports its work more often.
 //!
 //! The first two begin alone, because most partitions are easy. Once they fall behind, the next two
 //! join. From then on the *favourite* gets a bonus: the lane with the least work for each level,
@@ -135,7 +135,7 @@ struct Rivals<'p> {
     lanes: Vec<Lane<'p>>,
     /// The lanes in `shares.joining` have not joined yet.
     shares: Shares,
-    /// How the main lane is doing, while it runs.
+    /// How the main lane is doing, while it runs through a long history.
     main: Option<Headway>,
     out_of_memory: Option<Exhausted>,
     /// The work that the main lane has done, or could have done.
@@ -201,10 +201,13 @@ impl<'p> Rivals<'p> {
     /// Runs the main lane for at most `steps` configurations, and the others beside it.
     fn beside_main(self, steps: u64) -> Solved {
         let Rivals { model, problem, meter, .. } = self;
-        let rivals = RefCell::new(self);
+        let rivals =
+            RefCell::new(Rivals { main: Headway::for_long_history(model, problem), ..self });
         let is_wanted = |work, furthest| {
             let mut rivals = rivals.borrow_mut();
-            rivals.main.get_or_insert_with(|| Headway::on(problem)).add(work, furthest);
+            if let Some(main) = &mut rivals.main {
+                main.add(work, furthest);
+            }
             rivals.advance(work)
         };
         let turn = Turn { steps, is_wanted: &is_wanted };
@@ -291,16 +294,15 @@ impl<'p> Rivals<'p> {
 
     /// Raises the allowances of the lanes by their shares of `work`.
     fn allot(&mut self, work: u64) {
+        if self.main.as_ref().is_some_and(|main| !main.is_stuck()) {
+            return;
+        }
         let Rivals { model, problem, meter, .. } = *self;
         let joins_at = if model.is_well_known() {
             head_start(problem)
         } else {
             EASY_PACE.0 * u64::from(self.furthest) + EASY_PACE.1
         };
-        let is_main_getting_through = self.main.as_ref().is_some_and(|main| !main.is_stuck());
-        if model.is_well_known() && self.clock > joins_at && is_main_getting_through {
-            return;
-        }
         if self.clock > joins_at && !model.is_fragile() {
             let joining = std::mem::take(&mut self.shares.joining).iter();
             self.lanes.extend(joining.map(|&(kind, share)| Lane::new(kind, share, meter)));

@@ -1,9 +1,10 @@
 //! Interleaves the depth-first and the breadth-first search.
 //!
 //! The searches alternate in turns of growing length, so the total cost is little more than twice
-//! that of the faster one. A search that is getting through the history keeps its turn. Turns are
-//! counted in steps, not time: the same search wins on every machine, with the same evidence. Two
-//! threads would gain at most a factor of two and make the evidence nondeterministic.
+//! that of the faster one. In a long history, a search also keeps its turn while it has
+//! [`Headway`]. Turns are counted in steps, not time, so the evidence does not depend on the speed
+//! of the machine. Two threads would gain at most a factor of two and make the evidence
+//! nondeterministic.
 //!
 //! The depth-first search is fast when there are many linearizations. The breadth-first search does
 //! not suffer from a bad early choice, and its memory depends on the concurrency rather than the
@@ -76,7 +77,8 @@ impl<'w> Turn<'w> {
 /// The pair (a, b) sets the length of the first turn: a × the number of completed operations + b
 /// configurations.
 const FIRST_TURN: (u64, u64) = (4, 10_000);
-/// The steps between two looks at the headway of a search.
+/// The steps between two looks at the headway of a search: an eighth of the shortest stop that
+/// counts as being stuck.
 const SLICE: u64 = 1 << 12;
 /// Step limit for finding an order that reaches a level known to be an upper bound.
 const STEPS_TO_KNOWN_LEVEL: u64 = 1 << 19;
@@ -194,15 +196,16 @@ struct Lane<'r> {
 }
 
 impl Lane<'_> {
-    /// Runs for `turn` steps, and beyond them until it is stuck, but for no more than `left`.
+    /// Runs for `turn` steps, but no more than `left`. With a `headway`, goes on until it is stuck.
     /// Returns `None` if the search has not finished.
-    fn take_turn(&mut self, turn: u64, left: u64, problem: &Problem) -> Option<Found> {
-        let mut headway = Headway::on(problem);
+    fn take_turn(&mut self, turn: u64, left: u64, headway: Option<Headway>) -> Option<Found> {
+        let Some(mut headway) = headway else {
+            return self.runner.run(turn.min(left), &mut self.account);
+        };
         let mut spent = 0;
         while spent < left && (spent < turn || !headway.is_stuck()) {
-            let end = if spent < turn { turn.min(left) } else { left };
             let before = self.runner.steps();
-            if let Some(found) = self.runner.run(SLICE.min(end - spent), &mut self.account) {
+            if let Some(found) = self.runner.run(SLICE.min(left - spent), &mut self.account) {
                 return Some(found);
             }
             let steps = self.runner.steps() - before;
@@ -272,7 +275,7 @@ pub(crate) fn run(race: Race<'_>, bound: Option<u32>, limit: Turn<'_>) -> Solved
         let left = limit.after(spent).steps;
         let found = match left {
             0 => Some(Found::GivenUp(Exhausted::Steps)),
-            _ => lane.take_turn(turn, left, problem),
+            _ => lane.take_turn(turn, left, Headway::for_long_history(model, problem)),
         };
         furthest = furthest.max(lane.runner.furthest());
         peak_bytes = peak_bytes.max(meter.held_bytes());

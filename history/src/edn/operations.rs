@@ -18,8 +18,8 @@ use crate::{EventKind, MAX_DEPTH, Process, Text, Value};
 /// values that are already at the limit.
 const VALUE_DEPTH: usize = MAX_DEPTH + 1;
 
-/// Parses the operations of `text`, up to the first error. A long text is read in parallel, in parts
-/// of about `part_bytes`, each into a new `batch`.
+/// Parses the operations of `text`, up to the first error. A long text is read in parallel, in
+/// parts of about `part_bytes`, each into a new `batch`.
 pub(crate) fn read_operations(
     text: Span<'_>,
     part_bytes: usize,
@@ -304,7 +304,7 @@ mod tests {
         let document = Document::from(text.as_bytes().to_vec());
         let mut all = Batch::default();
         let end = read_operations(document.all(), part_bytes, Batch::default)
-            .try_for_each(|Parsed { base, items, end }| all.append(items, base).and(end));
+            .try_for_each(|Parsed { base, items, result }| all.append(items, base).and(result));
         format!("{:?} {end:?}", all.raw)
     }
 
@@ -312,7 +312,8 @@ mod tests {
     fn parallel_and_sequential_parsing_give_the_same_operations_and_errors() {
         // Nested maps, discards, comments and strings here look like the start of an operation, so
         // some guessed starts are wrong.
-        let operations = "{:index 0 :type :invoke}\n{:index 1 :type :ok :value [{:index 2 :type :ok}]}\n\
+        let operations = "{:index 0 :type :invoke}\n\
+            {:index 1 :type :ok :value [{:index 2 :type :ok}]}\n\
             {:index 3 :type :ok :f :read}\n#_\n{:index 4}\n\
             ; {:index 5}\n{:index 6 :type :ok :error \"\n{:index 7}\"}\n{:index 8 :type :ok}";
         for (open, close) in

@@ -6,5 +6,5 @@ use crate::parts::PART_BYTES;
 use crate::reader::Reader;
 
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
-    reader.append(read_operations(reader.utf8_span()?, PART_BYTES, reader.batches()))
+    reader.append(read_operations(reader.utf8_span()?, PART_BYTES, reader.batch_maker()))
 }

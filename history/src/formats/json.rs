@@ -11,7 +11,7 @@ use crate::record::Interpreter;
 
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let Reader { options, used, .. } = *reader;
-    let batch = reader.batches();
+    let batch = reader.batch_maker();
     reader.append(objects::read_all(
         reader.utf8_span()?,
         "a record: a JSON object",

@@ -16,7 +16,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     if visible.next() == Some(&b'[') && visible.next() == Some(&b'{') {
         return read_array(reader);
     }
-    for (batch, bad_line) in lines::events(reader.span(), reader.batches()) {
+    for (batch, bad_line) in lines::events(reader.span(), reader.batch_maker()) {
         reader.batch.append(batch, 0)?;
         match bad_line {
             None => {}
@@ -42,7 +42,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
 fn read_array(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let event = "an event: an object such as \
                  {\"process\":0,\"kind\":\"invoke\",\"f\":\"read\",\"value\":null}";
-    let batch = reader.batches();
+    let batch = reader.batch_maker();
     reader.append(objects::read_all(
         reader.utf8_span()?,
         event,

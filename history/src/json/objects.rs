@@ -8,9 +8,9 @@ use crate::diagnostic::{Diagnostic, unexpected};
 use crate::document::{SCAN_BYTES, Span};
 use crate::parts::{PART_BYTES, Parsed, Part, Place, read_items};
 
-/// Parses the objects of `text` with `parse`, up to the first error. `object` describes the expected
-/// object in error messages. Each part that is parsed in parallel `begin`s with a state and with
-/// items of its own, to which `keep` adds each object with its offset.
+/// Parses the objects of `text` with `parse`, up to the first error. `object` describes the
+/// expected object in error messages. Each part that is parsed in parallel `begin`s with a state
+/// and with items of its own, to which `keep` adds each object with its offset.
 pub(crate) fn read_all<S, I, T: Send>(
     text: Span<'_>,
     object: &'static str,

@@ -125,5 +125,5 @@ fn events_values_and_operations_are_small() {
     let word = size_of::<usize>();
     assert_eq!((size_of::<Value>(), size_of::<Option<Value>>()), (2 * 8, 2 * 8));
     assert!(size_of::<Event>() <= 88, "{}", size_of::<Event>());
-    assert_eq!(size_of::<Operation<'_>>(), 4 * word);
+    assert_eq!(size_of::<Operation<'_>>(), 2 * word);
 }

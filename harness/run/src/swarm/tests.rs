@@ -251,6 +251,19 @@ fn runs_of(system: &str, options: &str) -> Vec<TestConfig> {
 }
 
 #[test]
+fn simulated_runs_have_faults_at_messages_only_with_several_roles() {
+    let have_them = |system: &str, testbed: &str| {
+        let runs = runs_of(&format!("port = 1\nclient = 'x'\n{system}"), testbed);
+        let has_kind = |run: &TestConfig, kind: &str| run.nemesis.iter().any(|one| one == kind);
+        runs.iter().any(|run| tables::MESSAGE_KINDS.iter().all(|kind| has_kind(run, kind)))
+    };
+    let roles = "roles.db = { start = ['x'] }\nroles.app = { start = ['x'], clients = true }";
+    assert!(have_them(roles, "testbed = 'sim'"));
+    assert!(!have_them(roles, ""));
+    assert!(!have_them("start = ['x']", "testbed = 'sim'"));
+}
+
+#[test]
 fn leases_and_locks_get_clock_faults() {
     for workload in ["workload = 'lease'", "workload = 'lock'"] {
         assert!(seen(workload, families).contains(&Family::Clock));

@@ -61,7 +61,7 @@ pub(super) fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
         }
         reader.batch.push_record(record, offset)
     };
-    for Parsed { base, items, end } in objects::read_all(
+    for Parsed { base, items, result } in objects::read_all(
         reader.utf8_span()?,
         "an operation: a JSON object",
         || (Names::default(), Vec::new()),
@@ -80,7 +80,7 @@ pub(super) fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
                 push(reader, operation, offset)?;
             }
         }
-        end?;
+        result?;
     }
     reader.source.untimed += events.position.unsigned_abs();
     for (operation, offset) in events.into_open() {
