@@ -5,13 +5,15 @@
 
 use std::collections::BTreeSet;
 
+use rustc_hash::FxHashMap;
+
 use crate::diagnostic::Diagnostic;
 use crate::foreign::{ForeignEvent, Recorded};
 use crate::json::too_deep;
 use crate::order::{Origin, RawEvents};
 use crate::record::{Content, intervals};
 use crate::times::Time;
-use crate::{Event, EventKind, EventRef, MAX_DEPTH, Process, Refusal, Text};
+use crate::{Details, Event, EventKind, EventRef, MAX_DEPTH, Process, Refusal, Text, Value};
 
 /// The events of consecutive records, in the order of the text.
 #[derive(Default)]
@@ -30,6 +32,9 @@ pub(crate) struct Batch {
     /// The names in `unknown`.
     unknown_names: BTreeSet<Text>,
     pub(crate) seen: Seen,
+    /// The details that only name a node, as those of nearly all events of a run do. Events share
+    /// them.
+    nodes: FxHashMap<Text, Details>,
 }
 
 /// What some record of a batch has, so that most rules need not look at its events.
@@ -54,12 +59,17 @@ impl Batch {
     }
 
     #[inline]
-    pub(crate) fn push(&mut self, event: Event, offset: usize, recorded: Recorded) {
+    pub(crate) fn push(&mut self, mut event: Event, offset: usize, recorded: Recorded) {
         self.seen.time_of_day |= recorded.time_of_day;
         self.seen.time_without_unit |= recorded.time_without_unit;
         if !event.process.is_client() {
             self.seen.reserved_client |= event.kind != EventKind::Info;
             self.seen.mark_of_run |= EventRef::from(&event).marks_run();
+        }
+        if let (None, [(name, Value::String(node))]) = (event.error(), event.extra())
+            && name == "node"
+        {
+            event.details = self.nodes.entry(node.clone()).or_insert(event.details).clone();
         }
         self.raw.push(event, Origin { offset, recorded });
     }
@@ -122,7 +132,7 @@ impl Batch {
     /// Appends a batch whose offsets count from `base`. Up to the first error, the result is that
     /// of pushing its records.
     pub(crate) fn append(&mut self, next: Batch, base: usize) -> Result<(), Diagnostic> {
-        let Batch { raw, file: _, operations, fractions, unknown, unknown_names: _, seen } = next;
+        let Batch { raw, operations, fractions, unknown, seen, .. } = next;
         // Only the two events of a whole operation come from one record.
         let begins_with_operation = matches!(raw.origins[..], [a, b, ..] if a.offset == b.offset);
         let has_other_form =
@@ -198,7 +208,6 @@ impl Seen {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Value;
 
     /// Returns one of five kinds of records.
     fn record(kind: usize) -> Result<Content, Refusal> {

@@ -7,10 +7,10 @@ use std::cell::RefCell;
 use std::hash::Hasher as _;
 
 use arcstr::literal;
-use rustc_hash::{FxHashMap, FxHashSet, FxHasher};
+use rustc_hash::{FxHashSet, FxHasher};
 use smallvec::SmallVec;
 
-use crate::{Details, Items, Text, Value};
+use crate::{Items, Text, Value};
 
 /// The number of vectors that are remembered: enough for a few hundred transactions, and small
 /// enough to fit in the CPU cache.
@@ -20,13 +20,12 @@ const RECENT_VECTORS: usize = 1 << 11;
 /// own. Elle retires a key after 32 appends by default.
 pub(crate) type OpenVector = SmallVec<Value, 32>;
 
-/// Interned names, recent vectors, and the details that name a node.
+/// Interned names, and recent vectors.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     known: RefCell<FxHashSet<Text>>,
     /// By hash. Empty until the first is added.
     recent: RefCell<Vec<Option<Items<Value>>>>,
-    nodes: RefCell<FxHashMap<Text, Details>>,
 }
 
 /// Returns the constant for a name that many histories repeat. It needs no reference count, which
@@ -70,20 +69,6 @@ impl Names {
         let new: Text = name.into();
         names.insert(new.clone());
         new
-    }
-
-    /// Like [`Details::new`], but shares the details that only name a node, as those of nearly all
-    /// events of a run do.
-    #[inline]
-    pub(crate) fn details(&self, error: Option<Value>, extra: Vec<(Text, Value)>) -> Details {
-        let (None, [(name, Value::String(node))]) = (&error, &extra[..]) else {
-            return Details::new(error, extra);
-        };
-        if name != "node" {
-            return Details::new(error, extra);
-        }
-        let mut nodes = self.nodes.borrow_mut();
-        nodes.entry(node.clone()).or_insert_with(|| Details::new(None, extra)).clone()
     }
 
     /// Moves `elements` into a vector, or returns a recent one that is written in the same way.

@@ -11,7 +11,7 @@ use crate::event::{MISSING, process};
 use crate::foreign::Recorded;
 use crate::marks::{PART_FIELD, VERSION, VERSION_FIELD, is_mark};
 use crate::names::Names;
-use crate::{Event, EventRef, Text, Value};
+use crate::{Details, Event, EventRef, Text, Value};
 
 /// The field that holds extra fields whose names are reserved.
 const EXTRA: &str = "$extra";
@@ -150,7 +150,7 @@ impl<'de> Visitor<'de> for EventSeed<'_> {
             f: f.ok_or_else(|| de::Error::missing_field("f"))?,
             key,
             value: value.unwrap_or_default(),
-            details: self.names.details(error, extra),
+            details: Details::new(error, extra),
         };
         Ok((event, recorded))
     }

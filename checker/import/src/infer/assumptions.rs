@@ -3,7 +3,7 @@
 use labrys_checker::declaration::{DataModel, InitialValue};
 use labrys_checker::spec::{Compare, NilRead};
 use labrys_checker::transactions::consistency::Level;
-use labrys_checker::verdict::Verdict;
+use labrys_checker::verdict::{Validity, Verdict};
 use labrys_checker::{CheckSpec, Isolation, Property, Question, listed};
 use labrys_history::{History, OrderBy, Value};
 
@@ -73,6 +73,13 @@ pub(super) fn of(
         assumptions.push(
             "operations on different keys that touch in time are concurrent, even those of one \
              client"
+                .to_owned(),
+        );
+    }
+    if history.source().is_order_ambiguous && verdict.validity == Validity::Invalid {
+        assumptions.push(
+            "this explanation follows the order of the lines, which the times contradict. If the \
+             times are right, there is a violation too, but perhaps another (--order-by time)"
                 .to_owned(),
         );
     }
