@@ -9,7 +9,7 @@
 use rustc_hash::FxHashMap;
 
 use crate::diagnostic::Diagnostic;
-use crate::order::RawEvents;
+use crate::order::{ORIGINAL_TIME, RawEvents};
 use crate::{Details, Event, EventKind, EventRef, Events, Process, Value};
 
 const DRAIN: &str = "drain";
@@ -99,6 +99,10 @@ impl Drains {
         completed: Option<usize>,
         taken: Vec<Value>,
     ) {
+        // The dequeues have none of the drain's fields, but its place in the order of the times.
+        let original_time = events.at(invoked).field(ORIGINAL_TIME);
+        let kept = original_time.map(|time| (ORIGINAL_TIME.into(), time.clone()));
+        let details = Details::new(None, kept.into_iter().collect());
         let mut invocations = Vec::new();
         let mut completions = Vec::new();
         for (number, value) in taken.into_iter().enumerate() {
@@ -113,7 +117,7 @@ impl Drains {
                 value,
                 ..events.at(position).to_event()
             };
-            invocations.push(Event { details: Details::default(), ..part(invoked, Value::Nil) });
+            invocations.push(Event { details: details.clone(), ..part(invoked, Value::Nil) });
             completions.extend(completed.map(|completed| part(completed, value)));
         }
         self.parts.insert(invoked, invocations);

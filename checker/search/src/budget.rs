@@ -252,6 +252,8 @@ impl Pulse {
 pub struct Account<'m> {
     meter: &'m Meter<'m>,
     is_wanted: &'m dyn Fn(u64, u32) -> bool,
+    /// The furthest level of the last report.
+    furthest: u32,
     held_bytes: usize,
     peak_bytes: usize,
 }
@@ -266,7 +268,7 @@ impl<'m> Account<'m> {
         meter: &'m Meter<'m>,
         is_wanted: &'m dyn Fn(u64, u32) -> bool,
     ) -> Account<'m> {
-        Account { meter, is_wanted, held_bytes: 0, peak_bytes: 0 }
+        Account { meter, is_wanted, furthest: 0, held_bytes: 0, peak_bytes: 0 }
     }
 
     pub fn meter(&self) -> &'m Meter<'m> {
@@ -287,8 +289,10 @@ impl<'m> Account<'m> {
 
     /// Reports the work since the last report, in steps, and the `furthest` level so far. Fails if
     /// the search is no longer wanted.
-    pub fn report(&self, work: u64, furthest: u32) -> Result<(), Exhausted> {
-        if (self.is_wanted)(work, furthest) { Ok(()) } else { Err(Exhausted::Decided) }
+    pub fn report(&mut self, work: u64, furthest: u32) -> Result<(), Exhausted> {
+        // A search that begins again reports a lower level, and gains from there.
+        let levels = furthest.saturating_sub(std::mem::replace(&mut self.furthest, furthest));
+        if (self.is_wanted)(work, levels) { Ok(()) } else { Err(Exhausted::Decided) }
     }
 
     pub fn peak_bytes(&self) -> usize {

@@ -6,8 +6,8 @@
 use crate::machine::Machine;
 use crate::problem::Problem;
 
-/// A shorter history takes a fraction of a second either way. Early help then does more good, since
-/// it often decides a hard one.
+/// An easy history below this length takes a fraction of a second either way, and early help often
+/// decides a hard one.
 const MIN_OPERATIONS: usize = 1 << 15;
 
 /// The most work for each level that counts as getting through. Ten clients of a set with whole
@@ -16,7 +16,6 @@ const WORK_PER_LEVEL: u64 = 128;
 
 /// The recent progress of a search.
 pub(crate) struct Headway {
-    furthest: u32,
     /// The work that later levels have not paid for.
     lag: u64,
     max_lag: u64,
@@ -31,15 +30,13 @@ impl Headway {
             return None;
         }
         // Help costs at least a step for each operation, so it cannot pay for a shorter stop.
-        Some(Headway { furthest: 0, lag: 0, max_lag: operations as u64 })
+        Some(Headway { lag: 0, max_lag: operations as u64 })
     }
 
-    /// Notes that the search has reached the level `furthest` after some more `work`. A lower
-    /// level than before means that it has begun again, and its way is measured from there.
-    pub fn add(&mut self, work: u64, furthest: u32) {
-        let levels = u64::from(furthest.saturating_sub(self.furthest));
-        self.furthest = furthest;
-        self.lag = self.lag.saturating_add(work).saturating_sub(WORK_PER_LEVEL * levels);
+    /// Notes that the search has gained `levels` with some more `work`.
+    pub fn add(&mut self, work: u64, levels: u32) {
+        let paid = WORK_PER_LEVEL * u64::from(levels);
+        self.lag = self.lag.saturating_add(work).saturating_sub(paid);
     }
 
     pub fn is_stuck(&self) -> bool {
@@ -53,18 +50,13 @@ mod tests {
 
     #[test]
     fn a_search_is_stuck_only_while_its_work_reaches_no_new_levels() {
-        let mut headway = Headway { furthest: 0, lag: 0, max_lag: 5_000 };
-        for level in 1..=1_000 {
-            headway.add(WORK_PER_LEVEL, level);
-        }
+        let mut headway = Headway { lag: 0, max_lag: 5_000 };
+        (0..1_000).for_each(|_| headway.add(WORK_PER_LEVEL, 1));
         assert!(!headway.is_stuck(), "steady work does not add up");
         headway.add(0, 1_000_000);
-        headway.add(5_001, 1_000_000);
+        headway.add(5_001, 0);
         assert!(headway.is_stuck(), "earlier speed is no credit");
-        headway.add(WORK_PER_LEVEL, 1_000_002);
+        headway.add(WORK_PER_LEVEL, 2);
         assert!(!headway.is_stuck());
-        headway.add(0, 0);
-        headway.add(WORK_PER_LEVEL * 1_000, 1_000);
-        assert!(!headway.is_stuck(), "a search that has begun again gets through the same levels");
     }
 }

@@ -203,10 +203,10 @@ impl<'p> Rivals<'p> {
         let Rivals { model, problem, meter, .. } = self;
         let rivals =
             RefCell::new(Rivals { main: Headway::for_long_history(model, problem), ..self });
-        let is_wanted = |work, furthest| {
+        let is_wanted = |work, levels| {
             let mut rivals = rivals.borrow_mut();
             if let Some(main) = &mut rivals.main {
-                main.add(work, furthest);
+                main.add(work, levels);
             }
             rivals.advance(work)
         };
@@ -260,7 +260,7 @@ impl<'p> Rivals<'p> {
     }
 
     fn catch_up(&mut self, work: u64) -> Result<Option<Found>, Exhausted> {
-        if !(self.turn.is_wanted)(work, self.furthest) {
+        if !(self.turn.is_wanted)(work, 0) {
             return Err(Exhausted::Decided);
         }
         if self.clock >= self.limit {

@@ -46,8 +46,8 @@ pub enum Algorithm {
 pub struct Turn<'w> {
     /// Maximum number of configurations entered and steps tried.
     pub steps: u64,
-    /// Polled periodically with the work since the last poll, and the furthest level so far. The
-    /// search stops when it returns `false`.
+    /// Polled periodically with the work and the levels gained since the last poll. The search
+    /// stops when it returns `false`.
     pub is_wanted: &'w dyn Fn(u64, u32) -> bool,
 }
 
@@ -205,11 +205,12 @@ impl Lane<'_> {
         let mut spent = 0;
         while spent < left && (spent < turn || !headway.is_stuck()) {
             let before = self.runner.steps();
+            let furthest = self.runner.furthest();
             if let Some(found) = self.runner.run(SLICE.min(left - spent), &mut self.account) {
                 return Some(found);
             }
             let steps = self.runner.steps() - before;
-            headway.add(steps, self.runner.furthest());
+            headway.add(steps, self.runner.furthest().saturating_sub(furthest));
             spent += steps;
         }
         None

@@ -78,8 +78,8 @@ pub(super) fn of(
     }
     if history.source().is_order_ambiguous && verdict.validity == Validity::Invalid {
         assumptions.push(
-            "this explanation follows the order of the lines, which the times contradict. If the \
-             times are right, there is a violation too, but perhaps another (--order-by time)"
+            "violations are explained in the recorded order, which the times contradict. In the \
+             order of the times there is one too, but perhaps another (--order-by time)"
                 .to_owned(),
         );
     }

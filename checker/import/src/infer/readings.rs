@@ -42,6 +42,11 @@ pub(super) fn check(
     let orders = match &by_time {
         // The recorded order comes last, because evidence must use its indices.
         Some(by_time) => vec![(by_time, Some(OrderBy::Time)), (history, Some(OrderBy::Record))],
+        None if history.source().is_order_ambiguous => {
+            return super::usage(
+                "the times contradict the recorded order. Choose one with --order-by",
+            );
+        }
         None => vec![(history, spec.read.order_by)],
     };
     let needs_both = is_comparison_open(history, spec, question)

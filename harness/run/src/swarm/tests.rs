@@ -252,15 +252,17 @@ fn runs_of(system: &str, options: &str) -> Vec<TestConfig> {
 
 #[test]
 fn simulated_runs_have_faults_at_messages_only_with_several_roles() {
-    let have_them = |system: &str, testbed: &str| {
+    let message_kinds = |system: &str, testbed: &str| -> BTreeSet<String> {
         let runs = runs_of(&format!("port = 1\nclient = 'x'\n{system}"), testbed);
-        let has_kind = |run: &TestConfig, kind: &str| run.nemesis.iter().any(|one| one == kind);
-        runs.iter().any(|run| tables::MESSAGE_KINDS.iter().all(|kind| has_kind(run, kind)))
+        let kinds = runs.into_iter().flat_map(|run| run.nemesis);
+        let names = kinds.map(|kind| kind.split('=').next().unwrap().to_owned());
+        names.filter(|name| name.starts_with("message-")).collect()
     };
     let roles = "roles.db = { start = ['x'] }\nroles.app = { start = ['x'], clients = true }";
-    assert!(have_them(roles, "testbed = 'sim'"));
-    assert!(!have_them(roles, ""));
-    assert!(!have_them("start = ['x']", "testbed = 'sim'"));
+    let all = ["message-cut", "message-kill", "message-stall"].map(str::to_owned);
+    assert_eq!(message_kinds(roles, "testbed = 'sim'"), BTreeSet::from(all));
+    assert_eq!(message_kinds(roles, ""), BTreeSet::new());
+    assert_eq!(message_kinds("start = ['x']", "testbed = 'sim'"), BTreeSet::new());
 }
 
 #[test]
