@@ -21,7 +21,7 @@
 //!
 //! For a well-known data type ([`Machine::is_well_known`]) the main lane nearly always wins, so
 //! the others get only a few steps for 64 of its own, and none while it gets through a long
-//! history ([`Headway`]).
+//! history (`Headway`).
 
 use std::cell::RefCell;
 

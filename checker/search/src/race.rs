@@ -2,7 +2,7 @@
 //!
 //! The searches alternate in turns of growing length, so the total cost is little more than twice
 //! that of the faster one. In a long history, a search also keeps its turn while it has
-//! [`Headway`]. Turns are counted in steps, not time, so the evidence does not depend on the speed
+//! `Headway`. Turns are counted in steps, not time, so the evidence does not depend on the speed
 //! of the machine. Two threads would gain at most a factor of two and make the evidence
 //! nondeterministic.
 //!

@@ -15,6 +15,14 @@ pub(super) fn of(
 ) -> Vec<String> {
     let spec = &verdict.spec;
     let mut assumptions = Vec::new();
+    // It comes first, because a terminal shows only as many as fit.
+    if history.source().is_order_ambiguous && verdict.validity == Validity::Invalid {
+        assumptions.push(
+            "violations are explained in the recorded order, which the times contradict. In the \
+             order of the times there is one too, but perhaps another (--order-by time)"
+                .to_owned(),
+        );
+    }
     let detected =
         if is_detected { " (detected from the operations; change with --model)" } else { "" };
     let is_by_anomalies = verdict.checks.iter().any(|check| check.checker == Isolation::NAME);
@@ -73,13 +81,6 @@ pub(super) fn of(
         assumptions.push(
             "operations on different keys that touch in time are concurrent, even those of one \
              client"
-                .to_owned(),
-        );
-    }
-    if history.source().is_order_ambiguous && verdict.validity == Validity::Invalid {
-        assumptions.push(
-            "violations are explained in the recorded order, which the times contradict. In the \
-             order of the times there is one too, but perhaps another (--order-by time)"
                 .to_owned(),
         );
     }
