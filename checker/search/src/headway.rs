@@ -22,11 +22,12 @@ pub(crate) struct Headway {
 }
 
 impl Headway {
-    /// Returns `None` unless the history is long, and its data type well known. The steps of other
-    /// models may be too slow to spend so many on each level.
+    /// Returns `None` unless the history is long, its data type well known, and no operation has
+    /// crashed. The steps of other models may be too slow to spend so many on each level. With
+    /// crashed operations, a search that advances steadily is often not the one that can refute.
     pub fn for_long_history(model: &dyn Machine, problem: &Problem) -> Option<Headway> {
         let operations = problem.entries.len();
-        if !model.is_well_known() || operations < MIN_OPERATIONS {
+        if !model.is_well_known() || operations < MIN_OPERATIONS || !problem.groups.is_empty() {
             return None;
         }
         // Help costs at least a step for each operation, so it cannot pay for a shorter stop.

@@ -3,7 +3,7 @@
 use labrys_checker::declaration::{DataModel, InitialValue};
 use labrys_checker::spec::{Compare, NilRead};
 use labrys_checker::transactions::consistency::Level;
-use labrys_checker::verdict::{Validity, Verdict};
+use labrys_checker::verdict::Verdict;
 use labrys_checker::{CheckSpec, Isolation, Property, Question, listed};
 use labrys_history::{History, OrderBy, Value};
 
@@ -15,14 +15,6 @@ pub(super) fn of(
 ) -> Vec<String> {
     let spec = &verdict.spec;
     let mut assumptions = Vec::new();
-    // It comes first, because a terminal shows only as many as fit.
-    if history.source().is_order_ambiguous && verdict.validity == Validity::Invalid {
-        assumptions.push(
-            "violations are explained in the recorded order, which the times contradict. In the \
-             order of the times there is one too, but perhaps another (--order-by time)"
-                .to_owned(),
-        );
-    }
     let detected =
         if is_detected { " (detected from the operations; change with --model)" } else { "" };
     let is_by_anomalies = verdict.checks.iter().any(|check| check.checker == Isolation::NAME);

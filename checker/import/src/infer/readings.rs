@@ -6,6 +6,8 @@
 //! violations. They are tried one after the other, and only while the history is invalid, so they
 //! cost nothing for a valid history.
 
+use std::collections::BTreeSet;
+
 use labrys_checker::declaration::DataModel;
 use labrys_checker::inference::EarlierState;
 use labrys_checker::initial::Initial;
@@ -13,6 +15,7 @@ use labrys_checker::invariants::Available;
 use labrys_checker::model::elements;
 use labrys_checker::spec::{Compare, NilRead};
 use labrys_checker::verdict::{CheckVerdict, Reading, UnknownKind, Validity, Verdict};
+use labrys_checker::violation::{Violation, ViolationId};
 use labrys_checker::{CheckError, CheckSpec, Context, Question, rewrite};
 use labrys_history::{History, Notation, OrderBy, Value};
 
@@ -67,7 +70,25 @@ pub(super) fn check(
             verdicts.append(&mut readings.verdicts);
         }
     }
-    Ok(combine(verdicts, spec))
+    let in_time_order = verdicts
+        .iter()
+        .rfind(|verdict| by_time.is_some() && verdict.spec.read.order_by == Some(OrderBy::Time))
+        .map(kinds_of_violation);
+    let mut verdict = combine(verdicts, spec);
+    if verdict.validity == Validity::Invalid
+        && in_time_order.is_some_and(|kinds| kinds != kinds_of_violation(&verdict))
+    {
+        verdict.assumptions.push(
+            "violations are explained in the recorded order, which the times contradict. In the \
+             order of the times, they are of other kinds (--order-by time)"
+                .to_owned(),
+        );
+    }
+    Ok(verdict)
+}
+
+fn kinds_of_violation(verdict: &Verdict) -> BTreeSet<ViolationId> {
+    Violation::all(verdict).into_iter().map(|violation| violation.id).collect()
 }
 
 impl Readings<'_> {
