@@ -152,6 +152,14 @@ fn the_seed_decides_everything_that_varies() {
 
 #[test]
 #[requires("/usr/bin/python3")]
+fn a_spin_with_backoff_takes_the_same_time_wherever_it_is_interrupted() {
+    let case = ["effects.py", "print_how_long_a_spin_with_backoff_takes"];
+    let [first, second, third] = [1, 1, 1].map(|seed| Run::new(seed, &case).output());
+    assert_eq!([&second, &third], [&first, &first]);
+}
+
+#[test]
+#[requires("/usr/bin/python3")]
 fn what_cannot_be_run_ends_the_run_with_its_name() {
     let error = |case| Run::new(1, &["effects.py", case]).result.unwrap_err();
     // The seed decides the first process id.

@@ -430,7 +430,6 @@ impl Scheduler {
             return Ok(self.apply(tid, decision));
         }
         let stall_ns = self.watchdog.at_spin_point(&mut self.world, tid, &registers);
-        self.world.thread(tid).since_call.spin_hits += u32::from(stall_ns.is_none());
         Ok(self.apply(tid, Decision { stall_ns, single_step_limit: None }))
     }
 

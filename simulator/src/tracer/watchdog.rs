@@ -66,6 +66,11 @@ const MAX_TIGHT_CYCLE: usize = 64;
 /// hardware breakpoints for stalls.
 const MAX_SPIN_POINTS: usize = 3;
 
+/// The number of `pause` instructions that count as a spin although no state has repeated. A
+/// backoff pauses many times between two looks at its condition, and the timer may have interrupted
+/// any of them, so the rest of them must take no virtual time. Most have at most 64.
+const MAX_PAUSES: usize = 128;
+
 /// A thread exceeds the limit only if its CPU time grows this many times faster than virtual time.
 /// A lower ratio would speed up CPU-heavy runs, but make more of them nondeterministic.
 const OVERRUN_RATIO: u32 = 300;
@@ -125,14 +130,16 @@ impl Watchdog {
     /// spinning, returns the length of its stall, which backs off exponentially.
     pub fn at_spin_point(&self, world: &mut World, tid: Tid, registers: &Registers) -> Option<i64> {
         let state = state_of(tid, registers);
+        let is_pause = Instruction::at(tid, registers.rip) == Instruction::Pause;
         let since_call = &mut world.thread(tid).since_call;
-        if !since_call.states.contains(&state)
-            && Instruction::at(tid, registers.rip) != Instruction::Pause
-        {
+        let is_spinning =
+            since_call.states.contains(&state) || is_pause && since_call.states.len() >= MAX_PAUSES;
+        if !is_spinning {
             since_call.states.push(state);
+            since_call.spin_hits += u32::from(!is_pause);
             return None;
         }
-        since_call.spins += 1;
+        since_call.note_spin();
         Some((MICROSECOND << since_call.spins.min(12)).min(2 * MILLISECOND))
     }
 
@@ -242,8 +249,7 @@ impl Watchdog {
         thread.watch.start = None;
         thread.watch.spins += 1;
         thread.watch.is_suspect |= !is_tight;
-        thread.since_call.spins += 1;
-        thread.since_call.spin_hits = 0;
+        thread.since_call.note_spin();
         let least_ns = if is_tight { MICROSECOND } else { MILLISECOND };
         Ok(Some(Stop::Stall((least_ns << thread.since_call.spins.min(10)).min(SECOND))))
     }

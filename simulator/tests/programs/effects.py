@@ -1,6 +1,6 @@
 """What only the supervisor can do, each checked by its effect. `effects.py NAME` runs one function."""
 
-import ctypes, os, random, select, socket, subprocess, sys, threading, time
+import ctypes, mmap, os, random, select, socket, subprocess, sys, threading, time
 
 from inside import impair, on, request
 
@@ -200,6 +200,18 @@ def a_thread_that_always_computes_lets_its_process_work():
     for _ in range(50):
         time.sleep(0.01)
     assert time.monotonic() - began < 20
+
+
+def print_how_long_a_spin_with_backoff_takes():
+    # do { for (n = 30; n; n--) pause; } while (!*flag);
+    code = mmap.mmap(-1, mmap.PAGESIZE, prot=mmap.PROT_READ | mmap.PROT_WRITE | mmap.PROT_EXEC)
+    code.write(bytes.fromhex("b91e000000 f390 ffc9 75fa 833f00 74f0 c3"))
+    spin = ctypes.CFUNCTYPE(None, ctypes.c_void_p)(ctypes.addressof(ctypes.c_char.from_buffer(code)))
+    flag = ctypes.c_int()
+    threading.Timer(0.05, setattr, (flag, "value", 1)).start()
+    began_ns = time.monotonic_ns()
+    spin(ctypes.addressof(flag))
+    print(time.monotonic_ns() - began_ns)
 
 
 def read_part_of_a_file():

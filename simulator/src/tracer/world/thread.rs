@@ -68,7 +68,7 @@ pub enum OnStop {
 pub struct SinceCall {
     /// The number of hardware breakpoint hits at slow points.
     pub hits: u32,
-    /// The number of breakpoint hits in spin loops that did not lead to a stall.
+    /// The number of breakpoint hits in spin loops without a `pause`, since it last spun.
     pub spin_hits: u32,
     /// The number of times that it was found spinning.
     pub spins: u32,
@@ -77,12 +77,21 @@ pub struct SinceCall {
     pub iterations: u32,
     /// The last race point at which it has stalled.
     pub stalled_at: Option<u64>,
-    /// The hashes of its state at the breakpoints in spin loops. A repeated hash means that it
-    /// spins.
+    /// The hashes of its state at the breakpoints in spin loops, since it last spun. A repeated
+    /// hash means that it spins.
     pub states: Vec<u64>,
     /// The single-step limit, if a system call interrupted the stepping. Stepping resumes unless
     /// the call is [`CallClass::Visible`].
     pub single_step_limit: Option<u32>,
+}
+
+impl SinceCall {
+    /// Counts a spin. Other threads run next and may end it, so the next one needs new evidence.
+    pub fn note_spin(&mut self) {
+        self.spins += 1;
+        self.spin_hits = 0;
+        self.states.clear();
+    }
 }
 
 /// What the [watchdog](crate::tracer::watchdog) knows about a thread.
