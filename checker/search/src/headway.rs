@@ -22,9 +22,9 @@ pub(crate) struct Headway {
 }
 
 impl Headway {
-    /// Returns `None` unless the history is long, its data type well known, and no operation has
-    /// crashed. The steps of other models may be too slow to spend so many on each level. With
-    /// crashed operations, a search that advances steadily is often not the one that can refute.
+    /// Returns `None` unless the history is long, its data type well known, and no crashed
+    /// operation matters. The steps of other models may be too slow to spend so many on each level.
+    /// With crashed operations, the search that advances steadily is often not the one to refute.
     pub fn for_long_history(model: &dyn Machine, problem: &Problem) -> Option<Headway> {
         let operations = problem.entries.len();
         if !model.is_well_known() || operations < MIN_OPERATIONS || !problem.groups.is_empty() {

@@ -20,8 +20,7 @@
 //! algorithm stays within the memory limit.
 //!
 //! For a well-known data type ([`Machine::is_well_known`]) the main lane nearly always wins, so
-//! the others get only a few steps for 64 of its own, and none while it gets through a long
-//! history (`Headway`).
+//! the others get only a few steps for 64 of its own, and none while it has `Headway`.
 
 use std::cell::RefCell;
 

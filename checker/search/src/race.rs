@@ -1,10 +1,9 @@
 //! Interleaves the depth-first and the breadth-first search.
 //!
 //! The searches alternate in turns of growing length, so the total cost is little more than twice
-//! that of the faster one. In a long history, a search also keeps its turn while it has
-//! `Headway`. Turns are counted in steps, not time, so the evidence does not depend on the speed
-//! of the machine. Two threads would gain at most a factor of two and make the evidence
-//! nondeterministic.
+//! that of the faster one. A search also keeps its turn while it has `Headway`. Turns are counted
+//! in steps, not time, so the evidence does not depend on the speed of the machine. Two threads
+//! would gain at most a factor of two and make the evidence nondeterministic.
 //!
 //! The depth-first search is fast when there are many linearizations. The breadth-first search does
 //! not suffer from a bad early choice, and its memory depends on the concurrency rather than the

@@ -49,7 +49,8 @@ const STOPS_PER_LOG_LINE: u32 = 50;
 const STOPS_PER_SLOWDOWN: i64 = 10_000;
 
 /// The number of hits after which a thread's hardware breakpoints are disabled until its next
-/// system call. It bounds the stops that a breakpoint in a hot loop costs.
+/// system call. It bounds the stops that a breakpoint in a hot loop costs. The [`Watchdog`] has a
+/// limit of its own for hits of a `pause`.
 const MAX_HITS_PER_CALL: u32 = 32;
 
 /// If no thread runs for this long and only network timers remain, the run is deadlocked: keepalive

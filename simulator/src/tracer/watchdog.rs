@@ -4,8 +4,8 @@
 //! single-steps the thread and looks for a *spin*: a cycle that returns to the same state, or a
 //! loop with a `pause`. No other thread runs, so a spin would never end. The thread is stepped to a
 //! canonical instruction of the cycle, and stalls there. A tight loop also gets a breakpoint, so
-//! that the next spin in it is detected at once. If there is no spin, the thread continues
-//! unaffected.
+//! that the next spin in it is detected without the timer. If there is no spin, the thread
+//! continues unaffected.
 //!
 //! A thread that exceeds the [limit](crate::Config::spin_limit) without spinning is time-sliced
 //! from then on: it is preempted wherever it is, and stalls in proportion to the CPU time that it
@@ -68,7 +68,8 @@ const MAX_SPIN_POINTS: usize = 3;
 
 /// The number of `pause` instructions that count as a spin although no state has repeated. A
 /// backoff pauses many times between two looks at its condition, and the timer may have interrupted
-/// any of them, so the rest of them must take no virtual time. Most have at most 64.
+/// any of them, so the rest of them must take no virtual time. Most have at most 64, and one above
+/// the limit may not replay. A higher limit would cost more stops for each stall.
 const MAX_PAUSES: usize = 128;
 
 /// A thread exceeds the limit only if its CPU time grows this many times faster than virtual time.

@@ -80,7 +80,7 @@ pub(super) fn check(
     {
         verdict.assumptions.push(
             "violations are explained in the recorded order, which the times contradict. In the \
-             order of the times, they are of other kinds (--order-by time)"
+             order of the times, their kinds differ (--order-by time)"
                 .to_owned(),
         );
     }
