@@ -219,6 +219,11 @@ fn links(steps: &[(u32, Dependency)]) -> Vec<Link> {
     links
 }
 
+/// Returns whether `earlier` succeeded before `later` was invoked.
+fn precedes(describer: &dyn Describe, earlier: u32, later: u32) -> bool {
+    end_of(describer.recorded(earlier)) < describer.recorded(later).invoked_at()
+}
+
 impl Contradiction {
     /// Names the anomaly: `G1c-process` if operations saw each other's effects, `stale-read` if one
     /// session missed a write, and `incompatible-order` if sessions disagree on the order of
@@ -244,14 +249,22 @@ impl Contradiction {
     ) -> IsolationAnomaly {
         let graph = relations(accesses, kept).into_graph();
         let ended_before = |earlier, later| {
-            !accesses.in_real_time.is_empty()
-                && end_of(describer.recorded(earlier)) < describer.recorded(later).invoked_at()
+            !accesses.in_real_time.is_empty() && precedes(describer, earlier, later)
         };
         let stale = self.stale_read(ended_before);
         let (name, mut links) = match stale {
             Some(stale) => (Anomaly::StaleRead, through_read(&graph, stale)),
             None => (self.name(accesses), explain::from_read(&self.links)),
         };
+        let blamed = match (name, stale) {
+            (Anomaly::StaleRead, None) => self.most_suspect_read(describer),
+            _ => None,
+        };
+        // The headline begins with the first edge.
+        let first = links.iter().position(|link| {
+            blamed.is_some_and(|constraint| constraint.before == link.transaction)
+        });
+        links.rotate_left(first.unwrap_or(0));
         shorten(&mut links, ended_before);
         let missed = stale.map(|Constraint { before, key, .. }| Missed {
             key: describer.key(key),
@@ -264,13 +277,9 @@ impl Contradiction {
             }
             Some(_) | None => self.dependency(accesses, &graph, link, later, names, describer),
         };
-        let mut anomaly = explain::contradiction(name, &links, missed, describer, explain);
-        if name == Anomaly::StaleRead && stale.is_none() {
-            // The reads of one session contradict each other, and the last of them is at fault.
-            let reads = self.constraints.iter().filter(|one| one.reader != one.after);
-            anomaly.culprit = reads.map(|one| describer.index(one.reader)).max();
-        }
+        let anomaly = explain::contradiction(name, &links, missed, describer, explain);
         IsolationAnomaly {
+            culprit: blamed.map(|one| describer.index(one.reader)).or(anomaly.culprit),
             violates: vec![violates.to_owned()],
             is_shortest: self.is_shortest || links.len() <= 2,
             ..anomaly
@@ -290,6 +299,16 @@ impl Contradiction {
             reader != after && (ordered == [before] || ended_before(after, before))
         };
         self.constraints.iter().copied().filter(is_stale).min_by_key(|stale| stale.reader)
+    }
+
+    /// Returns the constraint of the read at fault, among reads of one session that contradict each
+    /// other. That is the last one whose value had been overwritten in real time, or else the last.
+    /// Real time proves nothing here, but a read of the newest value was served by a healthy node.
+    fn most_suspect_read(&self, describer: &dyn Describe) -> Option<Constraint> {
+        let reads = self.constraints.iter().copied().filter(|one| one.reader != one.after);
+        reads.max_by_key(|one| {
+            (precedes(describer, one.after, one.before), describer.index(one.reader))
+        })
     }
 
     /// Explains why the read of `stale` precedes the write that it must have seen. `is_evident`

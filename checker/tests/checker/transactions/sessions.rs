@@ -174,6 +174,24 @@ fn a_violation_is_explained_operation_by_operation() {
 }
 
 #[test]
+fn of_reads_that_contradict_each_other_the_outdated_one_is_the_culprit() {
+    for (text, culprit) in [
+        ("0wx1 1wx2 2rx1 2rx2 2rx1", 8),
+        ("0wx1 1wx2 2rx2 2rx1 2rx2", 6),
+        ("0wx1 1wx2 1rx1 1rx2", 4),
+        ("0wx1 1wx2 0rx2 0rx1", 6),
+        // The first write may have taken effect last, so no value is known to be outdated.
+        ("0wx1? 1wx2 2rx2 2rx1 2rx2", 8),
+    ] {
+        let verdict = check_operations(&parse(text), Guarantee::Sequential);
+        let [Evidence::Anomaly(anomaly)] = &verdict.evidence[..] else { panic!("{verdict:#?}") };
+        assert_eq!(anomaly.culprit, Some(culprit), "{text}: {verdict:#?}");
+        let headline = format!("Stale read: #{culprit} read");
+        assert!(verdict.reason.starts_with(&headline), "{text}: {}", verdict.reason);
+    }
+}
+
+#[test]
 fn a_value_that_no_operation_wrote_violates_everything() {
     // A cas observes the value that it replaces.
     for text in ["0wx1 1rx7", "0cx78? 1rx8"] {
