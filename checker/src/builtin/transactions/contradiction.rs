@@ -4,6 +4,8 @@
 //! a limited number of writes in one strongly connected component. petgraph's `astar` finds the
 //! same paths, but is slower (see `DECISIONS.md`).
 
+use std::cmp::Reverse;
+
 use labrys_search::budget::{Exhausted, Meter};
 use rustc_hash::FxHashMap;
 
@@ -257,14 +259,11 @@ impl Contradiction {
             None => (self.name(accesses), explain::from_read(&self.links)),
         };
         let blamed = match (name, stale) {
-            (Anomaly::StaleRead, None) => self.most_suspect_read(describer),
+            (Anomaly::StaleRead, None) => self.most_suspect_read(&links, describer),
             _ => None,
         };
         // The headline begins with the first edge.
-        let first = links.iter().position(|link| {
-            blamed.is_some_and(|constraint| constraint.before == link.transaction)
-        });
-        links.rotate_left(first.unwrap_or(0));
+        links.rotate_left(blamed.map_or(0, |(position, _)| position));
         shorten(&mut links, ended_before);
         let missed = stale.map(|Constraint { before, key, .. }| Missed {
             key: describer.key(key),
@@ -279,7 +278,7 @@ impl Contradiction {
         };
         let anomaly = explain::contradiction(name, &links, missed, describer, explain);
         IsolationAnomaly {
-            culprit: blamed.map(|one| describer.index(one.reader)).or(anomaly.culprit),
+            culprit: blamed.map(|(_, read)| read).or(anomaly.culprit),
             violates: vec![violates.to_owned()],
             is_shortest: self.is_shortest || links.len() <= 2,
             ..anomaly
@@ -301,14 +300,28 @@ impl Contradiction {
         self.constraints.iter().copied().filter(is_stale).min_by_key(|stale| stale.reader)
     }
 
-    /// Returns the constraint of the read at fault, among reads of one session that contradict each
-    /// other. That is the last one whose value had been overwritten in real time, or else the last.
-    /// Real time proves nothing here, but a read of the newest value was served by a healthy node.
-    fn most_suspect_read(&self, describer: &dyn Describe) -> Option<Constraint> {
-        let reads = self.constraints.iter().copied().filter(|one| one.reader != one.after);
-        reads.max_by_key(|one| {
-            (precedes(describer, one.after, one.before), describer.index(one.reader))
-        })
+    /// Chooses whom to blame when the reads of one session contradict each other. Returns the
+    /// position of the link that rests on that read, and the read's index.
+    ///
+    /// It is the last read that returned the older of two writes in real time, or else the last
+    /// read. The level may not require real-time order, so that order is only used for this choice.
+    fn most_suspect_read(&self, links: &[Link], describer: &dyn Describe) -> Option<(usize, u64)> {
+        let next = links.iter().cycle().skip(1);
+        let reads = links.iter().zip(next).enumerate().filter_map(|(position, (link, next))| {
+            let constraint = self.constraint_between(link.transaction, next.transaction)?;
+            let is_from_read =
+                link.label == Dependency::WriteWrite && constraint.reader != constraint.after;
+            is_from_read.then_some((position, constraint))
+        });
+        let (position, constraint) = reads.min_by_key(|(_, one)| {
+            Reverse((precedes(describer, one.after, one.before), describer.index(one.reader)))
+        })?;
+        Some((position, describer.index(constraint.reader)))
+    }
+
+    /// Returns the constraint with which the explanation puts one write before another.
+    fn constraint_between(&self, earlier: u32, later: u32) -> Option<&Constraint> {
+        self.constraints.iter().find(|one| (one.before, one.after) == (earlier, later))
     }
 
     /// Explains why the read of `stale` precedes the write that it must have seen. `is_evident`
@@ -371,9 +384,7 @@ impl Contradiction {
                 ..because(sentence(value, &place))
             }
         };
-        let between =
-            |constraint: &&Constraint| (constraint.before, constraint.after) == (earlier, later);
-        match (link.label, self.constraints.iter().find(between)) {
+        match (link.label, self.constraint_between(earlier, later)) {
             (Dependency::WriteRead, _) => {
                 let shows = |read: &&Read| accesses.shown(read).contains(&earlier);
                 let key = accesses.reads(later).iter().find(shows).map_or(0, |read| read.key);

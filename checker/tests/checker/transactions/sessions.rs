@@ -178,6 +178,7 @@ fn of_reads_that_contradict_each_other_the_outdated_one_is_the_culprit() {
     for (text, culprit) in [
         ("0wx1 1wx2 2rx1 2rx2 2rx1", 8),
         ("0wx1 1wx2 2rx2 2rx1 2rx2", 6),
+        ("0wx1 1wx2 2rx2 2rx1 2rx2 2rx1", 6),
         ("0wx1 1wx2 1rx1 1rx2", 4),
         ("0wx1 1wx2 0rx2 0rx1", 6),
         // The first write may have taken effect last, so no value is known to be outdated.
