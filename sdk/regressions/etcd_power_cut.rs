@@ -7,16 +7,20 @@ use serde_json::json;
 fn a_write_survives_a_power_cut(system: &str) {
     cluster::test(system).nodes(1).set("needs", ["power-cut", "disk"]).run(|cluster| {
         let node = cluster.wait_for_leader()?;
-        let etcdctl = ["etcdctl", "--endpoints", &node.address];
-        // With a slow disk, the power cut falls between the acknowledgement and the sync.
-        let slow = json!({"kind": "disk", "target": "all", "fault": {"slow-sync-ms": 1_500}});
-        let slow = cluster.begin(slow)?;
-        cluster.run(&[&etcdctl[..], &["put", "k", "v"]].concat())?;
-        let cut = cluster.power_cut(&node)?;
-        slow.end()?;
-        cut.end()?;
-        let value = cluster.run(&[&etcdctl[..], &["get", "k", "--print-value-only"]].concat())?;
-        assert_eq!(value.trim(), "v", "an acknowledged write is lost");
+        let etcdctl = ["etcdctl", "--command-timeout=30s", "--endpoints", &node.address];
+        // The bug stays hidden if the write waits behind another sync, so try several.
+        for key in ["a", "b", "c", "d"] {
+            // With a slow disk, the power cut falls between the acknowledgement and the sync.
+            let slow = json!({"kind": "disk", "target": "all", "fault": {"slow-sync-ms": 1_500}});
+            let slow = cluster.begin(slow)?;
+            cluster.run(&[&etcdctl[..], &["put", key, "v"]].concat())?;
+            let cut = cluster.power_cut(&node)?;
+            slow.end()?;
+            cut.end()?;
+            let value =
+                cluster.run(&[&etcdctl[..], &["get", key, "--print-value-only"]].concat())?;
+            assert_eq!(value.trim(), "v", "an acknowledged write is lost");
+        }
         Ok(())
     });
 }
