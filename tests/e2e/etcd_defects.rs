@@ -121,13 +121,12 @@ fn a_defect_reaches_only_the_role_that_is_the_store() {
         roles.app.start = ['sleep', '999']";
     let directory = project(&[("system.toml", system)]);
     let test = |options: &str| {
-        let line = "sim --system . --seed 1 --swarm false --nemesis none --key-count 1";
+        // The defect needs a race, which a single second can lack.
+        let line =
+            "sim --system . --seed 1 --swarm false --nemesis none --time-limit 10s --key-count 1";
         run(directory.path(), &format!("{line} --rate 500 --concurrency 9 {options}"))
     };
-    test("--time-limit 1s").expect_code(0);
-    // The defect needs a race, which a single second can lack.
-    test("--time-limit 10s --fail-fast --defect cas-evaluated-at-propose")
-        .expect_code(INVALID)
-        .expect_words(&["cas"]);
+    test("").expect_code(0);
+    test("--defect cas-evaluated-at-propose").expect_code(INVALID).expect_words(&["cas"]);
     test("--defect no-request-deduplication").expect_code(USAGE).expect_words(&["needs sessions"]);
 }
