@@ -178,6 +178,7 @@ fn describe(event: EventRef<'_>, seen: Observation) -> Option<String> {
         | MonotonicClocksSpared
         | NotSimulated(_)
         | SimulatorGap { .. }
+        | WrongDate { .. }
         | RetriedWrites(_)
         | Core(_)
         | InboundCut(_)

@@ -212,14 +212,6 @@ pub struct Summary {
     pub effects: Vec<probe::Effect>,
 }
 
-/// Returns the end of the present day in UTC. Runs on one day thus agree, and a certificate that
-/// has just been made is valid in them.
-pub fn next_midnight() -> SystemTime {
-    const DAY_S: u64 = 86_400;
-    let now_s = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-    SystemTime::UNIX_EPOCH + Duration::from_secs((now_s / DAY_S + 1) * DAY_S)
-}
-
 /// Runs the program to its end.
 ///
 /// This moves the calling process into new namespaces, so it needs a process of its own, with one
@@ -232,8 +224,8 @@ pub fn run(config: &Config) -> Result<Summary, Error> {
     inspect(config, |_| ())
 }
 
-/// Runs the program with the same isolation of files, processes and network as [`run`], but in real
-/// time and without the supervisor.
+/// Runs the program in real time and without the supervisor. It sees all files of the machine, but
+/// as in [`run`], it changes none of them and has a network of its own.
 ///
 /// # Errors
 /// See [`Error`].

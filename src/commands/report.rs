@@ -10,8 +10,8 @@ use labrys_config::files::from_here;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::verdict::check_within_limits;
 use labrys_history::{History, ReadOptions};
+use labrys_recorded::runs;
 use labrys_reports::{Inputs, summary};
-use labrys_run::recorded::runs;
 
 use crate::commands::reading::read_within_memory;
 use crate::exit::{self, Failure, Outcome};
@@ -43,10 +43,11 @@ pub fn run(Arguments { directory }: &Arguments) -> Outcome {
     let history =
         read_within_memory(&directory.history(), ReadOptions::default()).map_err(Failure::usage)?;
     let mut written = Ok(());
-    let verdict = if directory.verdict().exists() {
+    let verdict = if directory.has_verdict() {
         directory.read_verdict().map_err(Failure::usage)?
     } else {
-        let verdict = check_now(&config, &history.history)?;
+        let of_history = check_now(&config, &history.history)?;
+        let verdict = directory.verdict_of_whole(of_history).map_err(Failure::usage)?;
         written = directory.write_verdict(&verdict);
         verdict
     };

@@ -79,16 +79,12 @@ fn the_pages_state_the_defaults_of_the_program() {
 
 /// `docs/own-tests.md` and the reference of campaigns say so.
 #[test]
-fn the_simulated_date_is_tomorrows() {
-    const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-    let day_of = |time: SystemTime| {
-        time.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs() / DAY.as_secs()
-    };
-    let before = day_of(SystemTime::now());
-    let date = resolved("testbed = 'sim'").date().unwrap();
-    // Midnight may pass meanwhile.
-    assert!((before + 1..=day_of(SystemTime::now()) + 1).contains(&day_of(date)), "{date:?}");
-    assert_eq!(date, SystemTime::UNIX_EPOCH + DAY * day_of(date) as u32);
+fn the_simulated_date_is_fixed_unless_it_is_tomorrow() {
+    assert_eq!(resolved("testbed = 'sim'").date, "2027-01-01T00:00:00Z");
+    let before = SystemTime::now();
+    let date = resolved("testbed = 'sim'\ndate = 'tomorrow'").date().unwrap();
+    let day = Duration::from_secs(24 * 60 * 60);
+    assert!(before < date && date <= SystemTime::now() + day, "{date:?}");
 }
 
 /// `sdk/rust/README.md` says so.

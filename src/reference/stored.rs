@@ -8,7 +8,7 @@ use labrys_checker::observer::Observation;
 use labrys_checker::verdict::Verdict;
 use labrys_config::TestOptions;
 use labrys_faults::types::InjectedFault;
-use labrys_import::Writer;
+use labrys_import::{FollowUp, Writer};
 use labrys_reports::cause::Cause;
 use labrys_reports::ci::Suite;
 use labrys_reports::runs::RunSummary;
@@ -19,7 +19,7 @@ use schemars::schema_for;
 use serde_json::Value;
 
 /// The files of a run directory that have no version of their own.
-type RunFiles = (Writer, TestOptions, CheckSpec, InjectedFault, Recording, Reported);
+type RunFiles = (Writer, TestOptions, CheckSpec, InjectedFault, Recording, Reported, FollowUp);
 type Reported = (Story, Cause, Suite, RunSummary);
 
 /// Keywords of JSON Schema that only explain.
@@ -71,7 +71,11 @@ fn each_stored_format_has_the_shape_of_its_version_and_a_sample() {
         ("gate", Format::Gate.version(), vec![schema_for!(Results).into()]),
         ("progress", Format::Progress.version(), vec![labrys_campaign::progress_schema().into()]),
         ("journal", Format::Journal.version(), vec![labrys_nemesis::journal_schema().into()]),
-        ("trials", Format::Trials.version(), vec![labrys_campaign::shrink::trials_schema().into()]),
+        (
+            "trials",
+            Format::Attempts.version(),
+            vec![labrys_campaign::shrink::journal_schema().into()],
+        ),
     ];
     let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored");
     let frozen = std::fs::read_to_string(stored.join("shapes.txt")).unwrap();

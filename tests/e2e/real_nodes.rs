@@ -89,6 +89,24 @@ fn a_violation_before_any_fault_is_tried_on_real_nodes_and_stands() {
     }
 }
 
+#[test]
+fn the_run_on_real_nodes_passes_where_labrys_test_does_and_changes_no_file() {
+    let outside = tempfile::tempdir_in("/tmp").unwrap();
+    let outside = outside.path();
+    fs::write(outside.join("input"), "").unwrap();
+    let needs = format!(
+        "sleep 1.2 && [ -n \"$SETTING\" ] && cd {} && [ -e input ] && touch output",
+        outside.display()
+    );
+    let project = project(&[("test.sh", &needs)]);
+    let with_setting = |line| finish(labrys(project.path(), line).env("SETTING", "1"));
+    with_setting("sim --seed 1 -- sh test.sh")
+        .expect_code(INVALID)
+        .expect_words(&["on real nodes, a short run passes"]);
+    assert_eq!(names_in(outside), ["input"]);
+    with_setting("test --seed 1 -- sh test.sh").expect_code(0);
+}
+
 /// Starts `labrys ARGUMENTS` on a test that fails in the simulator and hangs on real nodes. Once
 /// the output has the `verdict`, calls `stop` with the pid.
 fn stopped_after(arguments: &str, verdict: &str, stop: impl Fn(u32)) -> Finished {
@@ -125,12 +143,13 @@ fn the_verdict_comes_before_the_real_nodes_and_survives_ctrl_c() {
 }
 
 #[test]
-fn the_verdict_survives_the_death_of_its_run_and_a_second_ctrl_c() {
+fn the_verdict_survives_the_death_of_its_repetition_and_a_second_ctrl_c() {
     let arguments = "sim --seed 1 --json -- sh test.sh";
-    let kill_run = |pid| signal("KILL", children(pid)[0]);
+    let repetition = |pid| eventually(60, "the repetition", || children(pid).pop().ok_or(()));
+    let kill_run = |pid| signal("KILL", repetition(pid));
     let force = |pid| {
         // The run cannot end, so only a second signal ends the command.
-        signal("STOP", children(pid)[0]);
+        signal("STOP", repetition(pid));
         eventually(60, "the forced exit", || {
             signal("INT", pid);
             let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use labrys_campaign::Tester;
+use labrys_campaign::{Caller, Tester};
 use labrys_checker::verdict::Validity;
 use labrys_checker::violation::ViolationId;
 use labrys_prerequisites::requires;
-use labrys_run::recorded::result::RunResult;
+use labrys_recorded::result::RunResult;
 use labrys_run::runner::{Continuation, Experiment, Purpose, RunRequest};
 use tempfile::TempDir;
 
@@ -82,7 +82,7 @@ impl Example {
     }
 
     /// Performs a run with the options of [`EXAMPLE`], as `labrys shrink` would.
-    fn experiment(&self, experiment: Experiment) -> RunResult {
+    fn experiment(&self, experiment: Experiment, story: Option<&ViolationId>) -> RunResult {
         let home = self.0.path();
         let flags = EXAMPLE
             .replace("./db", "HOME/db")
@@ -94,7 +94,7 @@ impl Example {
             ..RunRequest::for_measuring(flags, &home.join("labrys-runs")).unwrap()
         };
         Tester::new(crate::common::binary("labrys"), |line| eprintln!("{line}"))
-            .run_quietly(&request)
+            .run_for(&request, Caller { story, ..Caller::new(&|message| eprintln!("{message:?}")) })
     }
 
     fn simulate(&self) -> Finished {
@@ -278,7 +278,7 @@ const PAUSE_AND_KILL: &str = "{ at-ms = 300, duration-ms = 200, kind = 'pause', 
 fn a_continuation_shares_the_past_and_not_the_future() {
     let example = Example::new(PAUSE_AND_KILL);
     let history = |continuation| {
-        let result = example.experiment(Experiment { continuation, ..Experiment::default() });
+        let result = example.experiment(Experiment { continuation, ..Experiment::default() }, None);
         assert!(result.is(Validity::Valid), "{result}");
         let run = result.run_directory.unwrap();
         let history = fs::read_to_string(run.join("history.jsonl")).unwrap();
@@ -601,9 +601,8 @@ fn watching_changes_nothing_and_shows_how_calls_ended() {
          'n1', fault = { slow-sync-ms = 50 } }, { at-ms = 1300, duration-ms = 690, kind = 'disk', \
          target = 'n1', fault = 'writes-fail' }",
     );
-    let story = Some(ViolationId::of_checker("linearizable"));
-    let watched =
-        example.experiment(Experiment { story, ..Experiment::default() }).run_directory.unwrap();
+    let story = ViolationId::of_checker("linearizable");
+    let watched = example.experiment(Experiment::default(), Some(&story)).run_directory.unwrap();
     // Only a repetition that is identical writes this file.
     let steps = fs::read_to_string(watched.join("internal/steps.txt")).unwrap();
     for words in [

@@ -138,18 +138,3 @@ fn every_table_of_every_file_refuses_an_unknown_key() {
         });
     }
 }
-
-#[test]
-fn a_renamed_key_is_refused_with_its_new_name() {
-    let directory = tempfile::tempdir().unwrap();
-    let failure = "failure = { checker = 'linearizable' }";
-    for (name, text, line, new) in [
-        ("a.toml", failure.to_owned(), "sim a.toml", "violation"),
-        ("gate.toml", format!("[campaigns.a]\n{failure}"), "gate gate.toml", "violation"),
-        ("system.toml", "logs.failures = ['a']".to_owned(), "test --system .", "violations"),
-    ] {
-        fs::write(directory.path().join(name), text).unwrap();
-        run(directory.path(), line)
-            .expect_one_clear_error(USAGE, &[name, &format!("is now called `{new}`")]);
-    }
-}

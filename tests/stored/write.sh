@@ -92,6 +92,22 @@ link.recv(99)"""]
 END
 expect 1 sim own-test.toml --seed 1 --name own-test
 
+# A sweep that has tried all its points, and one that was killed. The service is the same server.
+mkdir service
+cat > service/system.toml <<'END'
+restart = "always"
+defaults = { failover-time = "20ms", recovery-timeout = "2s" }
+roles.db = { port = 8080, clients = true, start = ["{system}/../db/server.py", "{address}", "{data}", "false"] }
+roles.idle.start = ["sleep", "9999"]
+END
+sweep=(sim --system service --seed 1 --jobs 1)
+driver=(-- bash -c 'until exec 3<>/dev/tcp/db/8080 && printf "GET /1 HTTP/1.1\r\n\r\n" >&3 && read -r <&3; do sleep 0.1; done')
+expect 0 "${sweep[@]}" --name swept "${driver[@]}"
+labrys "${sweep[@]}" --name unfinished "${driver[@]}" > log 2>&1 &
+until compgen -G 'labrys-runs/unfinished/*/points.txt' > /dev/null; do sleep 0.02; done
+kill -KILL $!
+wait || true
+
 # A gate in two shards. One campaign has a violation with a waiver.
 cat > gate.toml <<'END'
 test-count = 2

@@ -32,8 +32,8 @@ pub enum Format {
     Progress,
     /// The journal of faults, with the version in its first line.
     Journal,
-    /// The trials of `labrys shrink`, with the version in each line.
-    Trials,
+    /// The attempts of `labrys shrink`, with the version in each line.
+    Attempts,
 }
 
 /// Why a stored file cannot be read.
@@ -68,12 +68,12 @@ impl Format {
     /// Returns the version that this Labrys writes.
     pub const fn version(self) -> u32 {
         match self {
-            Format::Run => 4,
+            Format::Run => 5,
             Format::Verdict => 3,
             Format::Gate => 3,
-            Format::Progress => 3,
+            Format::Progress => 4,
             Format::Journal => 3,
-            Format::Trials => 1,
+            Format::Attempts => 1,
         }
     }
 
@@ -84,7 +84,7 @@ impl Format {
             Format::Gate => "result of a gate",
             Format::Progress => "progress file",
             Format::Journal => "journal of faults",
-            Format::Trials => "journal of trials",
+            Format::Attempts => "journal of attempts",
         }
     }
 

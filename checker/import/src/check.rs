@@ -108,6 +108,9 @@ impl Check<'_> {
             );
             return Err(Error::Undecided(UnknownKind::Ambiguous, message).into());
         }
+        if let Origin::Labrys(run) = &found.origin {
+            verdict = run.verdict_of_whole(verdict).map_err(usage)?;
+        }
         verdict.assumptions.extend(from_run.assumptions);
         let _notation = read.history.notation().enter();
         verdict.set_files(&files_argument(paths));

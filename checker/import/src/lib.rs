@@ -20,6 +20,6 @@ mod refusal;
 pub use arguments::{command, files_argument, has_levels, name_of};
 pub use check::{Check, Checked, Content};
 pub use error::Error;
-pub use files::{Found, Histories, Probe, StoredRun, Writer, find};
+pub use files::{FollowUp, Found, Histories, Probe, StoredRun, Writer, find};
 pub use infer::{check, check_with, detect, notes, require_parts};
 pub use read::{hard_limit_bytes, memory_limit_bytes};

@@ -95,6 +95,9 @@ pub enum Observation {
     /// These violations came before any fault, and after the simulator had refused these calls.
     /// They recur with other seeds, but not on real nodes.
     SimulatorGap { violations: Vec<ViolationId>, calls: Vec<String> },
+    /// These violations came before any fault, on this simulated date. They recur with other seeds,
+    /// but not with today's date.
+    WrongDate { violations: Vec<ViolationId>, date: String },
     /// How often the node reached a state that the description or an assertion names; may be 0.
     State { node: String, name: String, count: u64 },
     /// The node's log reports a violation of one of its own invariants, in the line with the number

@@ -11,7 +11,7 @@ use labrys_sort::InsertAll as _;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::types::account::Coverage;
+use crate::types::account::{Coverage, Gap};
 pub use crate::types::anomaly::Anomaly;
 pub use crate::types::figures::Figures;
 use crate::types::spec::CheckSpec;
@@ -100,6 +100,15 @@ impl Verdict {
     pub fn doubt(&mut self, checker: &str, kind: UnknownKind, reason: String) {
         self.validity = self.validity.max(Validity::Unknown(kind));
         self.checks.insert(0, CheckVerdict::unknown_if(checker, Some((kind, reason))));
+    }
+
+    /// Returns whether the verdict is unknown only because no fault overlapped an operation.
+    #[must_use]
+    pub fn has_only_missed_operations(&self) -> bool {
+        let objections = self.checks.iter().filter(|check| check.validity != Validity::Valid);
+        let gaps = self.coverage.iter().flat_map(|coverage| &coverage.gaps);
+        let decisive: Vec<&Gap> = gaps.filter(|gap| gap.is_decisive()).collect();
+        objections.count() == 1 && matches!(decisive[..], [Gap::NoFaultDuringOperations { .. }])
     }
 
     /// Fills in, for each of the `readings`, the command that checks that reading alone. `files` is

@@ -6,12 +6,12 @@ use labrys_catalog::system::find_programs;
 use labrys_catalog::{embedded, load};
 use labrys_checker::verdict::Validity;
 use labrys_config::TestOptions;
-use labrys_run::recorded::result::RunResult;
+use labrys_recorded::result::RunResult;
 use labrys_run::runner::RunRequest;
 use serde::Serialize;
 
 use crate::series::validity_of;
-use crate::{Series, Tester};
+use crate::{Series, SeriesObserver, Tester, is_sweep};
 
 /// Returns the bugs of `system`, or only the one called `name`. By default, covers every built-in
 /// system except `textbook`.
@@ -73,10 +73,11 @@ impl Attempt {
             let request = RunRequest::new(overrides.clone().or(bug.options(is_control)));
             let mut series = series.clone();
             // The random faults that would follow a sweep need not find the bug.
-            if request.is_sweep() {
+            if is_sweep(&request.options) {
                 series.seeds = series.seeds.take_next(1);
             }
-            tester.run_series(&request, &series, log)
+            let observer = SeriesObserver { on_result: &log, ..SeriesObserver::default() };
+            tester.run_series(&request, &series, &observer)
         };
         Attempt { runs: run(false), controls: run(true), ..Attempt::of(bug) }
     }

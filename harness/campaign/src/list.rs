@@ -6,12 +6,10 @@ use anyhow::Context;
 use labrys_config::TestOptions;
 use labrys_config::files::write_own_file;
 use labrys_config::output::{self, Content};
+use labrys_recorded::result::RunResult;
+use labrys_recorded::runs::{LIST, describe_config, has_summaries, repeat_command, with_result};
+use labrys_recorded::violations;
 use labrys_reports::runs::RunSummary;
-use labrys_run::recorded::result::RunResult;
-use labrys_run::recorded::runs::{
-    LIST, describe_config, has_summaries, repeat_command, with_result,
-};
-use labrys_run::recorded::violations;
 use labrys_run::runner::configure;
 use labrys_seed::Seed;
 

@@ -1,15 +1,22 @@
-//! The seeds and the limits of a series, and its verdict.
+//! A series: its seeds, its limits, its runs and its verdict.
 
+use std::sync::Mutex;
 use std::time::{Duration, UNIX_EPOCH};
 
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::shard::Shard;
 use labrys_config::{ConfigError, TestOptions, interrupt, invalid};
-use labrys_run::recorded::result::RunResult;
+use labrys_recorded::result::RunResult;
+use labrys_recorded::runs;
+use labrys_reports::ViolationSummary;
+use labrys_run::runner::RunRequest;
 use labrys_run::swarm;
 use labrys_seed::Seed;
+use labrys_testbed::process::lock;
 
-use crate::schedule::{Policy, Schedule};
+use crate::Tester;
+use crate::agenda::{Agenda, Policy};
+use crate::follow_up::Announce;
 
 /// Runs record their seed as a TOML integer.
 const MAX_SEED: u64 = i64::MAX as u64;
@@ -112,7 +119,7 @@ impl Series {
 
     /// Calls `run` for each seed on `jobs` threads, and returns the results in seed order.
     pub fn execute(&self, jobs: u64, run: impl Fn(u64) -> RunResult + Sync) -> Vec<RunResult> {
-        Schedule::new(self, jobs).finish(|slot| run(slot.seed))
+        Agenda::new(self, jobs).finish(|slot| run(slot.seed))
     }
 
     /// Returns whether no further run starts after this one.
@@ -122,6 +129,62 @@ impl Series {
 
     pub(crate) fn policy(&self) -> Policy {
         if self.keep_going { Policy::KeepGoing } else { Policy::StopAtFailure }
+    }
+}
+
+/// Callbacks for the runs of a series.
+#[derive(Clone, Copy)]
+pub struct SeriesObserver<'a> {
+    /// Receives the seed and the current activity of a run.
+    pub on_progress: &'a (dyn Fn(u64, &str) + Sync),
+    /// Receives the verdict of a run early, if its follow-ups would hold it up.
+    pub announce: Announce<'a>,
+    /// Receives the result of each run at its end.
+    pub on_result: &'a (dyn Fn(&RunResult) + Sync),
+}
+
+impl Default for SeriesObserver<'_> {
+    /// Ignores everything.
+    fn default() -> Self {
+        SeriesObserver { on_progress: &|_, _| (), announce: &|_| (), on_result: &|_| () }
+    }
+}
+
+impl Tester {
+    /// Runs `request` with each seed of a series, and returns the results in seed order. If
+    /// `request` is a sweep, the later seeds have random faults.
+    pub fn run_series(
+        &self,
+        request: &RunRequest,
+        series: &Series,
+        observer: &SeriesObserver<'_>,
+    ) -> Vec<RunResult> {
+        let shown: Mutex<Vec<(u64, ViolationSummary)>> = Mutex::default();
+        let agenda = Agenda::of(&request.options, series);
+        let stop_if_needed = agenda.stopper();
+        let announce = |run: &RunResult| {
+            stop_if_needed(run);
+            (observer.announce)(run);
+        };
+        agenda.finish(|slot| {
+            // Only lower seeds count, so the first run with a violation has its story, whatever the
+            // number of jobs.
+            let mut earlier = lock(&shown).clone();
+            earlier.retain(|(seed, _)| *seed <= slot.seed);
+            let seen: Vec<_> = earlier.into_iter().map(|(_, violation)| violation).collect();
+            let observer = SeriesObserver { announce: &announce, ..*observer };
+            let result = self.run_slot(request, slot, &seen, &observer);
+            if !result.is(Validity::Valid)
+                && let Some(summary) = result.run_directory.as_deref().and_then(runs::recorded)
+            {
+                let is_new = |violation: &ViolationSummary| {
+                    seen.iter().all(|seen| seen.identity() != violation.identity())
+                };
+                let new = summary.violations.into_iter().filter(is_new);
+                lock(&shown).extend(new.map(|violation| (slot.seed, violation)));
+            }
+            result
+        })
     }
 }
 

@@ -5,34 +5,21 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use labrys_checker::verdict::{Anomaly, UnknownKind, Validity};
-use labrys_checker::violation::Violation;
+use anyhow::Result;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::shard::Shard;
 use labrys_config::{Sweep, TestConfig, interrupt};
+use labrys_recorded::result::RunResult;
 use labrys_reports::ViolationSummary;
-use labrys_run::recorded::result::{RunResult, SWEEP};
-use labrys_run::recorded::runs;
-use labrys_run::runner::{Listener, Message, Purpose, RunRequest, Runner};
-use labrys_seed::Seed;
-use labrys_suites::sweep::{SweepLimits, Sweeper};
+use labrys_run::runner::{Isolation, Listener, Message, Purpose, RunRequest, Runner};
 use labrys_testbed::process::lock;
 
-use crate::real_nodes::on_real_nodes;
-use crate::schedule::{Schedule, Slot};
-use crate::{Ledger, Series, fix};
-
-/// Leaves a list of points undecided if a violation, which may have a waiver, has ended it.
-pub(crate) fn doubt_later_points(config: &TestConfig, result: &mut RunResult) {
-    let follows_fault = |it: &Violation| it.id.anomaly != Some(Anomaly::TestFailsWithoutFaults);
-    if config.sweep.points().len() > 1 && result.violates.iter().any(follows_fault) {
-        result.add_undecided(
-            SWEEP,
-            UnknownKind::NothingTested,
-            "a list of points ends at its first violation. Give that point a campaign of its own",
-        );
-    }
-}
+use crate::agenda::Slot;
+use crate::follow_up::fix::FixCheck;
+use crate::follow_up::sweep::{SweepLimits, Sweeper, doubt_later_points};
+use crate::follow_up::{Caller, Finished};
+use crate::placement::on_real_nodes;
+use crate::{Ledger, SeriesObserver};
 
 /// Answers requests for runs. One request may take many: see [`Tester::run`].
 #[derive(Clone)]
@@ -41,8 +28,6 @@ pub struct Tester {
     pub runner: Runner,
     /// Receives lines of progress and warnings about many runs.
     pub log: fn(&str),
-    /// Receives the [early verdict](Message::Verdict) of one of many runs.
-    pub on_verdict: Arc<dyn Fn(&RunResult) + Send + Sync>,
     /// Limits for sweeps.
     pub sweep: SweepLimits,
     /// Whether simulated runs go to real nodes instead, where that is possible.
@@ -58,7 +43,6 @@ impl Tester {
         Tester {
             runner: Runner::new(program),
             log,
-            on_verdict: Arc::new(|_| ()),
             sweep: SweepLimits::default(),
             prefers_real_nodes: false,
             warned: Arc::default(),
@@ -76,64 +60,67 @@ impl Tester {
         Tester { ledger: Some(Arc::clone(ledger)), ..self }
     }
 
-    /// Performs a run, which writes a run directory. If the request names a violation and the run
-    /// passes, further runs decide whether that is fixed, and the result may be that of one of
-    /// them.
+    /// Performs a run and its follow-ups. After a sweep or the check of a fix, the result is that
+    /// of the whole, or of the further run that has decided it.
     pub fn run(&self, request: &RunRequest, listener: Listener<'_>) -> RunResult {
-        self.run_until(request, None, listener)
+        self.run_for(request, Caller::new(listener))
     }
 
-    /// Like [`Tester::run`], but interrupts the run at `deadline`.
-    pub(crate) fn run_until(
-        &self,
-        request: &RunRequest,
-        deadline: Option<Instant>,
-        listener: Listener<'_>,
-    ) -> RunResult {
-        let perform = || {
-            let (config, _) = request.configure()?;
-            if config.sweep == Sweep::WHOLE && request.options.violation.is_none() {
-                // Shards start at consecutive seeds. Use the first shard's seed, so that all list
-                // the same points.
-                let seed = config.seed.0.saturating_sub(self.sweep.shard.number - 1);
-                let request = request.clone().with_seed(seed);
-                return self.run_sweep(&request, config.seed, deadline, listener);
-            }
-            let is_search =
-                matches!(request.purpose, Purpose::Test) && request.options.violation.is_none();
-            if config.sweep.points().len() > 1 && is_search {
-                let mut result = self.run_sweep(request, config.seed, deadline, listener)?;
-                if result.sweep.is_none() {
-                    doubt_later_points(&config, &mut result);
-                }
-                return Ok(result);
-            }
-            let real = if self.prefers_real_nodes { on_real_nodes(&request.options) } else { None };
-            if let Some(real) = &real
-                && let Some(result) = self.run_on_real_nodes(request, real, deadline, listener)
-            {
-                return Ok(result);
-            }
-            let mut result = self.runner.run(request, &config, deadline, listener)?;
-            result.has_not_started_on_real_nodes = real.is_some();
-            doubt_later_points(&config, &mut result);
-            match &request.options.violation {
-                Some(violation) if config.capabilities().replays => {
-                    // Verifying a fix needs a complete sweep, so ignore this tester's shard.
-                    let mut whole = self.clone();
-                    whole.sweep.shard = Shard::default();
-                    let perform = |request: &RunRequest, listener: Listener<'_>| {
-                        whole.run_until(request, deadline, listener)
-                    };
-                    fix::Replay { request, config: &config, perform: &perform, listener }
-                        .verify(violation.clone(), result)
-                }
-                Some(_) | None => Ok(result),
-            }
-        };
-        perform().unwrap_or_else(|error| {
+    /// Like [`Tester::run`], for a caller that has more to say.
+    pub fn run_for(&self, request: &RunRequest, caller: Caller<'_>) -> RunResult {
+        self.try_run(request, caller).unwrap_or_else(|error| {
             RunResult::failed(request.options.seed.map_or(0, |seed| seed.0), &error)
         })
+    }
+
+    /// Executes a simulated run twice.
+    ///
+    /// # Errors
+    /// The system cannot be simulated, or the executions differ.
+    pub fn check_replay(&self, request: &RunRequest) -> Result<()> {
+        let (config, _) = request.configure()?;
+        let listener = |message| self.log_new_warning(request, message);
+        let caller = Caller { knows_violation: true, ..Caller::new(&listener) };
+        Finished::perform(&self.runner, request, &config, caller)?.check_replay()
+    }
+
+    fn try_run(&self, request: &RunRequest, caller: Caller<'_>) -> Result<RunResult> {
+        let (config, _) = request.configure()?;
+        if let Some(violation) = &request.options.violation
+            && config.capabilities().replays
+        {
+            // The check needs a complete sweep, so ignore this tester's shard.
+            let mut whole = self.clone();
+            whole.sweep.shard = Shard::default();
+            let perform = |request: &RunRequest, further: Caller<'_>| {
+                whole.run_for(request, Caller { deadline: caller.deadline, ..further })
+            };
+            let check = FixCheck { request, config: &config, perform: &perform, caller };
+            return check.check(&self.runner, violation);
+        }
+        if config.sweep == Sweep::WHOLE {
+            // Shards start at consecutive seeds. Use the first shard's seed, so that all list the
+            // same points.
+            let seed = config.seed.0.saturating_sub(self.sweep.shard.number - 1);
+            return self.run_sweep(&request.clone().with_seed(seed), config.seed.0, caller);
+        }
+        if config.points().len() > 1 && matches!(request.purpose, Purpose::Test) {
+            let mut result = self.run_sweep(request, config.seed.0, caller)?;
+            if result.sweep.is_none() {
+                doubt_later_points(&config, &mut result);
+            }
+            return Ok(result);
+        }
+        let real = if self.prefers_real_nodes { on_real_nodes(&request.options) } else { None };
+        if let Some(real) = &real
+            && let Some(result) = self.run_on_real_nodes(request, real, caller)
+        {
+            return Ok(result);
+        }
+        let mut result = Finished::perform(&self.runner, request, &config, caller)?.explain()?;
+        result.has_not_started_on_real_nodes = real.is_some();
+        doubt_later_points(&config, &mut result);
+        Ok(result)
     }
 
     /// Returns `None` if this machine cannot set up the testbed.
@@ -141,18 +128,23 @@ impl Tester {
         &self,
         request: &RunRequest,
         config: &TestConfig,
-        deadline: Option<Instant>,
-        listener: Listener<'_>,
+        caller: Caller<'_>,
     ) -> Option<RunResult> {
-        let request =
-            RunRequest { options: config.to_options(), is_sandboxed: true, ..request.clone() };
+        let request = RunRequest {
+            options: config.to_options(),
+            isolation: Isolation::WritesAndVariables,
+            ..request.clone()
+        };
         let directory = Mutex::new(None);
-        let called = self.runner.run(&request, config, deadline, &|message| {
+        let listener = |message| {
             if let Message::Began(_, path) = &message {
                 *lock(&directory) = Some(path.clone());
             }
-            listener(message);
-        });
+            (caller.listener)(message);
+        };
+        let caller = Caller { listener: &listener, ..caller };
+        let called =
+            Finished::perform(&self.runner, &request, config, caller).and_then(Finished::explain);
         let directory = lock(&directory).as_deref().and_then(|path| RunDirectory::open(path).ok());
         let result = match called {
             Ok(result) => result,
@@ -173,41 +165,20 @@ impl Tester {
         Some(RunResult { is_on_real_nodes: true, ..result })
     }
 
-    fn run_sweep(
-        &self,
-        request: &RunRequest,
-        Seed(seed): Seed,
-        deadline: Option<Instant>,
-        listener: Listener<'_>,
-    ) -> anyhow::Result<RunResult> {
-        let ends_sweep = |violation: &Violation| !(self.sweep.goes_on_after)(&violation.id);
-        let perform = |request: &RunRequest, end: Option<Instant>, of_sweeper: Listener<'_>| {
-            let deadline = deadline.into_iter().chain(end).min();
-            // Only a run that ends the sweep has the verdict of the whole.
-            let listener = &|message| match message {
-                Message::Verdict(run) if run.violates.iter().any(ends_sweep) => {
-                    listener(Message::Verdict(Box::new(RunResult { seed, ..*run })))
-                }
-                Message::Verdict(_) => {}
-                other => of_sweeper(other),
-            };
-            request
-                .configure()
-                .map_err(anyhow::Error::from)
-                .and_then(|(config, _)| self.runner.run(request, &config, deadline, listener))
-                .unwrap_or_else(|error| RunResult::failed(seed, &error))
-        };
+    /// Performs a sweep. Its result has this `seed`, whichever its runs have.
+    fn run_sweep(&self, request: &RunRequest, seed: u64, caller: Caller<'_>) -> Result<RunResult> {
         let logged = Mutex::new(Instant::now());
-        let listener = &|message: Message| {
+        let listener = |message: Message| {
             self.log_progress(&message, &mut lock(&logged));
-            listener(message);
+            (caller.listener)(message);
         };
+        let announce = |run: &RunResult| (caller.announce)(&RunResult { seed, ..run.clone() });
         let sweeper = Sweeper {
+            runner: &self.runner,
             request,
             config: &request.configure()?.0,
             limits: &self.sweep,
-            perform: &perform,
-            listener,
+            caller: Caller { listener: &listener, announce: &announce, ..caller },
         };
         Ok(RunResult { seed, ..sweeper.sweep()? })
     }
@@ -238,7 +209,6 @@ impl Tester {
                 self.warn(&format!("seed {seed}: {warning}"))
             }
             Message::Violation(news) => (self.log)(&format!("seed {seed}: {news}")),
-            Message::Verdict(result) => (self.on_verdict)(&result),
             Message::Warning(_)
             | Message::Progress(_)
             | Message::Began(..)
@@ -247,62 +217,37 @@ impl Tester {
         }
     }
 
-    /// Runs `request` with each seed of a series, and returns the results in seed order. Calls
-    /// `on_result` after each run. If `request` is a sweep, the later seeds have random faults.
-    pub fn run_series(
+    /// Performs one run of the campaign `request`, unless the ledger has its result. `seen` are the
+    /// violations that need no follow-up.
+    pub(crate) fn run_slot(
         &self,
         request: &RunRequest,
-        series: &Series,
-        on_result: impl Fn(&RunResult) + Sync,
-    ) -> Vec<RunResult> {
-        // Only lower seeds count, so the first run with a violation has its story, whatever the
-        // number of jobs.
-        let seen: Mutex<Vec<(u64, ViolationSummary)>> = Mutex::default();
-        let schedule = Schedule::of(request, series);
-        let stop_if_needed = schedule.stopper();
-        let on_verdict = Arc::clone(&self.on_verdict);
-        let tester = Tester {
-            on_verdict: Arc::new(move |run| {
-                stop_if_needed(run);
-                on_verdict(run);
-            }),
-            ..self.clone()
-        };
-        schedule.finish(|slot| {
-            let seed = slot.seed;
-            let mut request = request.clone();
-            request.seen.extend(
-                lock(&seen)
-                    .iter()
-                    .filter(|(other, _)| *other <= seed)
-                    .map(|(_, violation)| violation.clone()),
-            );
-            let result = tester.run_slot(&request, slot);
-            if !result.is(Validity::Valid)
-                && let Some(summary) = result.run_directory.as_deref().and_then(runs::recorded)
-            {
-                let new =
-                    summary.violations.into_iter().filter(|violation| request.is_new(violation));
-                lock(&seen).extend(new.map(|violation| (seed, violation)));
-            }
-            on_result(&result);
-            result
-        })
-    }
-
-    /// Performs one run of the campaign `request`, unless the ledger has its result.
-    pub(crate) fn run_slot(&self, request: &RunRequest, slot: Slot) -> RunResult {
+        slot: Slot,
+        seen: &[ViolationSummary],
+        observer: &SeriesObserver<'_>,
+    ) -> RunResult {
         let options = slot.options(&request.options);
-        let request =
-            RunRequest { options, is_one_of_many: true, ..request.clone() }.with_seed(slot.seed);
+        let request = RunRequest { options, ..request.clone() }.with_seed(slot.seed);
         let tester = Tester {
             prefers_real_nodes: self.prefers_real_nodes || slot.is_for_real_nodes,
             ..self.clone()
         };
-        match &self.ledger {
-            Some(ledger) => ledger.perform(&tester, &request, slot.seed),
-            None => tester.run_quietly(&request),
-        }
+        let listener = |message| match message {
+            Message::Progress(activity) => (observer.on_progress)(slot.seed, &activity),
+            other => self.log_new_warning(&request, other),
+        };
+        let caller = Caller {
+            announce: observer.announce,
+            seen,
+            is_one_of_many: true,
+            ..Caller::new(&listener)
+        };
+        let result = match &self.ledger {
+            Some(ledger) => ledger.perform(&tester, &request, slot.seed, caller),
+            None => tester.run_for(&request, caller),
+        };
+        (observer.on_result)(&result);
+        result
     }
 
     pub(crate) fn warn(&self, warning: &str) {

@@ -17,22 +17,8 @@ pub fn read_input(path: &Path) -> Result<String, ConfigError> {
 
 /// Parses the text of a TOML file. `path` is used in error messages.
 pub fn parse_toml<T: DeserializeOwned>(text: &str, path: &Path) -> Result<T, ConfigError> {
-    toml::from_str(text).map_err(|source| match renamed_key(text, &source) {
-        Some(problem) => ConfigError::System { path: path.to_owned(), problem },
-        None => ConfigError::Malformed { path: path.to_owned(), source: source.into() },
-    })
-}
-
-/// If `error` is about a key that has another name now, returns the upgrade step.
-pub(crate) fn renamed_key(text: &str, error: &toml::de::Error) -> Option<String> {
-    const RENAMED: [(&str, &str); 2] = [("failure", "violation"), ("failures", "violations")];
-    let message = error.message();
-    let (former, current) = RENAMED.into_iter().find(|(former, current)| {
-        message.starts_with(&format!("unknown field `{former}`"))
-            && message.contains(&format!("`{current}`"))
-    })?;
-    let line = text.get(..error.span()?.start)?.matches('\n').count() + 1;
-    Some(format!("line {line}: the key `{former}` is now called `{current}`. Rename it"))
+    toml::from_str(text)
+        .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: source.into() })
 }
 
 /// Writes a file, creating its directory if necessary. A symbolic link at `file` is replaced, not

@@ -15,9 +15,8 @@ use labrys_checker::verdict::{UnknownKind, Verdict};
 use labrys_checker::violation::ViolationId;
 use labrys_history::{History, ReadError, ReadOptions, read_history};
 use labrys_import::memory::memory_budget_bytes;
-use labrys_import::{StoredRun, Writer};
+use labrys_import::{FollowUp, StoredRun, Writer};
 use labrys_seed::Seed;
-use labrys_stored::Format;
 
 use crate::output::{self, Content};
 use crate::verdict::spec_of;
@@ -25,31 +24,44 @@ use crate::{RecordedViolation, TestConfig, TestOptions};
 
 const HINT: &str = "Give a run directory, e.g. labrys-runs/latest";
 
-/// The path of a run directory.
+/// The directory of a run, or of a [`FollowUp`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunDirectory {
     path: PathBuf,
+    /// The directory with the history: `path`, or that of the follow-up's first run.
+    run: PathBuf,
 }
 
-/// Defines one method per file, which returns its path.
+/// Defines one method per file, which returns its path in the directory `$parent`.
 macro_rules! files {
-    ($($(#[$doc:meta])* $method:ident: $name:expr;)*) => {
+    ($parent:ident => $($(#[$doc:meta])* $method:ident: $name:expr;)*) => {
         #[allow(missing_docs, reason = "most names are self-explanatory")]
         impl RunDirectory {
-            $($(#[$doc])* pub fn $method(&self) -> PathBuf { self.path.join($name) })*
+            $($(#[$doc])* pub fn $method(&self) -> PathBuf { self.$parent.join($name) })*
         }
     };
 }
 
-files! {
+files! { path =>
     config: StoredRun::CONFIG;
     /// The options of a series of simulated runs, stored with the first violation.
     campaign: "campaign.toml";
+    /// The versions of the directory's format, and of the Labrys that has made the run.
+    writer: StoredRun::WRITER;
+    verdict: StoredRun::VERDICT;
+    report: "report";
+    /// The results for CI, which a series keeps even if it deletes the history.
+    suite: "internal/suite.json";
+    /// The mark of a [`FollowUp`].
+    follow_up: StoredRun::FOLLOW_UP;
+    /// The points of a sweep.
+    points: "points.txt";
+}
+
+files! { run =>
     /// The settings with which the history is checked, such as the model.
     spec: StoredRun::SPEC;
     history: StoredRun::HISTORY;
-    /// The versions of the directory's format, and of the Labrys that has made the run.
-    writer: StoredRun::WRITER;
     /// The faults that were injected.
     schedule: "internal/schedule.jsonl";
     /// The write-ahead journal of faults.
@@ -68,7 +80,6 @@ files! {
     faults_log: "nodes/faults.log";
     /// How the user's test says that it has ended, for the library that has started it.
     finish_of_test: "internal/finish.json";
-    verdict: "verdict.json";
     /// What `labrys shrink` has found to be the cause of the violation.
     cause: "internal/cause.json";
     /// The steps related to the violation of a simulated run.
@@ -78,7 +89,6 @@ files! {
     steady_verdicts: "internal/verdicts-with-steady-clocks.json";
     /// What the nodes did before the violation, one step on each line.
     steps: "internal/steps.txt";
-    report: "report";
     /// The user's own programs, saved for replaying a violation. They are archived, so that no tool
     /// mistakes them for a part of the project.
     programs: "internal/programs.tar";
@@ -87,9 +97,7 @@ files! {
     /// How often the simulator stopped each program, and how much time each took.
     costs: "internal/costs.json";
     /// The outcomes of the runs that `labrys shrink` has tried.
-    trials: "internal/shrunk.trials.jsonl";
-    /// The results for CI, which a series keeps even if it deletes the history.
-    suite: "internal/suite.json";
+    attempts: "internal/shrunk.trials.jsonl";
     /// A marker that exists while remote machines may still hold files of the run.
     unfetched: "internal/unfetched";
     /// Labrys's own files.
@@ -114,7 +122,7 @@ impl RunDirectory {
         output::create(out, Content::Tests).with_context(|| out.display().to_string())?;
         let latest = out.join("latest");
         let is_replaceable = match fs::read_link(&latest) {
-            Ok(path) => output::is_output(out) || !RunDirectory { path }.started().is_empty(),
+            Ok(path) => output::is_output(out) || !RunDirectory::at(path).started().is_empty(),
             Err(error) => error.kind() != ErrorKind::InvalidInput || output::is_output(out),
         };
         ensure!(
@@ -148,9 +156,14 @@ impl RunDirectory {
         )
     }
 
+    /// Returns the directory of a run that has begun, and may have no files yet.
+    pub fn at(path: PathBuf) -> RunDirectory {
+        RunDirectory { run: path.clone(), path }
+    }
+
     /// Makes a run directory of an existing, empty directory.
     pub fn in_empty(path: PathBuf) -> Result<RunDirectory> {
-        let directory = RunDirectory { path };
+        let directory = RunDirectory::at(path);
         fs::create_dir(directory.internal())
             .with_context(|| directory.internal().display().to_string())?;
         Ok(directory)
@@ -177,6 +190,7 @@ impl RunDirectory {
 
     /// Deletes all that the run has written, so that it can begin again.
     pub fn clear(&self) -> io::Result<()> {
+        let mark = fs::read(self.follow_up()).ok();
         // The directory itself stays, because it may be held.
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
@@ -187,6 +201,9 @@ impl RunDirectory {
             }
         }
         fs::create_dir_all(self.internal())?;
+        if let Some(mark) = mark {
+            fs::write(self.follow_up(), mark)?;
+        }
         output::mark_run(&self.path)
     }
 
@@ -221,7 +238,7 @@ impl RunDirectory {
 
     /// Returns whether `path` is a run directory.
     pub fn is_at(path: &Path) -> bool {
-        RunDirectory { path: path.to_owned() }.config().is_file()
+        path.join(StoredRun::CONFIG).is_file()
     }
 
     /// Opens an existing run directory.
@@ -229,11 +246,59 @@ impl RunDirectory {
         let shown = path.display();
         let canonical =
             fs::canonicalize(path).map_err(|error| anyhow!("{shown}: {error}. {HINT}"))?;
-        ensure!(
-            StoredRun::at(path)?.is_some(),
-            "{shown} is not a run directory: test.toml is missing. {HINT}"
-        );
-        Ok(RunDirectory { path: canonical })
+        let Some(stored) = StoredRun::at(path)? else {
+            bail!("{shown} is not a run directory: test.toml is missing. {HINT}");
+        };
+        if stored.has_first_run() {
+            return Ok(RunDirectory { run: canonical.join(StoredRun::FIRST_RUN), path: canonical });
+        }
+        Ok(RunDirectory::at(canonical))
+    }
+
+    /// Returns the run that has the history: this one, or the first run of this follow-up.
+    pub fn first_run(&self) -> RunDirectory {
+        RunDirectory::at(self.run.clone())
+    }
+
+    /// Returns whether this is the directory of a follow-up whose first run has passed.
+    pub fn has_first_run(&self) -> bool {
+        self.run != self.path
+    }
+
+    /// Marks a run that has just begun as the first of `follow_up`.
+    pub fn mark_as_first_of(&self, follow_up: FollowUp) -> Result<()> {
+        write_atomically(&self.follow_up(), serde_json::to_vec(&follow_up)?)
+    }
+
+    /// Replaces this run by the directory of its `follow_up`, and moves it in there. The new
+    /// directory has no verdict yet.
+    pub fn become_first_run_of(&self, follow_up: FollowUp) -> Result<RunDirectory> {
+        assert!(!self.has_first_run(), "a follow-up is not the first run of another");
+        let name = self.path.file_name().context("a run directory has a name")?;
+        // It is complete before the run enters it, so no kill leaves the run without a mark.
+        let draft = self.path.with_file_name(format!(".{}", name.display()));
+        let build = || -> Result<()> {
+            fs::create_dir(&draft)?;
+            let whole = RunDirectory::in_empty(draft.clone())?;
+            whole.mark_as_first_of(follow_up)?;
+            output::mark_run(&draft)?;
+            fs::copy(self.writer(), whole.writer())?;
+            fs::copy(self.config(), whole.config())?;
+            fs::rename(&self.path, draft.join(StoredRun::FIRST_RUN))?;
+            Ok(fs::rename(&draft, &self.path)?)
+        };
+        build().with_context(|| draft.display().to_string())?;
+        let whole = RunDirectory::open(&self.path)?;
+        whole.first_run().remove_mark()?;
+        Ok(whole)
+    }
+
+    /// Makes an ordinary run of one that was marked as the first of a follow-up.
+    pub fn remove_mark(&self) -> Result<()> {
+        match fs::remove_file(self.follow_up()) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.with_context(|| self.follow_up().display().to_string()),
+        }
     }
 
     /// Returns the directory's path.
@@ -295,7 +360,12 @@ impl RunDirectory {
 
     /// Returns what has made the run.
     pub fn read_writer(&self) -> Result<Writer> {
-        StoredRun::at(&self.path)?.context("test.toml is missing")?.writer()
+        self.stored()?.writer()
+    }
+
+    fn stored(&self) -> Result<StoredRun> {
+        StoredRun::at(&self.path)?
+            .with_context(|| format!("{} is missing", self.config().display()))
     }
 
     /// Reads `test.toml`.
@@ -306,7 +376,8 @@ impl RunDirectory {
     /// Writes `verdict.json`, and updates `check.json` with the check settings that produced the
     /// verdict.
     pub fn write_verdict(&self, verdict: &Verdict) -> Result<()> {
-        if verdict.spec.run.is_some() {
+        // A follow-up leaves the files of its first run alone.
+        if verdict.spec.run.is_some() && !self.has_first_run() {
             self.write_spec(&verdict.spec)?;
         }
         write_atomically(&self.verdict(), serde_json::to_string_pretty(verdict)? + "\n")
@@ -357,12 +428,20 @@ impl RunDirectory {
         }
     }
 
-    /// Reads `verdict.json`, which is missing if the run was killed before its check.
+    /// Returns whether there is a verdict to read. There is none if the run was killed before its
+    /// check.
+    pub fn has_verdict(&self) -> bool {
+        self.verdict().exists() || self.first_run().verdict().exists()
+    }
+
+    /// See [`StoredRun::read_verdict`].
     pub fn read_verdict(&self) -> Result<Verdict> {
-        let path = self.verdict();
-        let read =
-            || -> Result<Verdict> { Ok(Format::Verdict.read(&labrys_stored::read(&path)?)?) };
-        read().with_context(|| path.display().to_string())
+        self.stored()?.read_verdict()
+    }
+
+    /// See [`StoredRun::verdict_of_whole`].
+    pub fn verdict_of_whole(&self, of_history: Verdict) -> Result<Verdict> {
+        self.stored()?.verdict_of_whole(of_history)
     }
 }
 

@@ -11,9 +11,9 @@ use labrys_config::run_directory::RunDirectory;
 use labrys_import::Writer;
 use labrys_reports::story::Story;
 
-use crate::recorded::runs::{RecordedRun, read_json, read_optional, read_verdict};
 use crate::resolve::for_real_nodes;
 use crate::runner::{Listener, Message, Original, Purpose, Recording, RunRequest, Until};
+use labrys_recorded::runs::{RecordedRun, read_json, read_optional, read_verdict};
 
 /// A campaign file. If it is in the directory of a simulated run, new simulated runs reuse that
 /// run's paths and environment variables.
@@ -42,7 +42,7 @@ impl CampaignFile {
         };
         let mut options = TestOptions::read(path)?;
         // The user's own campaign may be called `test.toml` too.
-        let run = run.filter(|run| run.spec().exists() || run.verdict().exists());
+        let run = run.filter(|run| run.spec().exists() || run.has_verdict());
         if run.is_some() && !options.capabilities().has_virtual_time {
             // Some runs on real nodes have recorded the simulator's options, without applying them.
             options = for_real_nodes(options);

@@ -79,7 +79,7 @@ fn time_of(place: Option<Place>, run: &RunDirectory) -> Result<Duration> {
                 .time_ns
         }
         None => {
-            let cause = crate::recorded::runs::read_optional::<Cause>(&run.cause())?;
+            let cause = labrys_recorded::runs::read_optional::<Cause>(&run.cause())?;
             // If the cause links to another run's report, its times refer to that run.
             let moment =
                 cause.filter(|cause| cause.report.is_none()).and_then(|cause| cause.moment());

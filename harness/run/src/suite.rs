@@ -17,7 +17,7 @@ use crate::under_test::Cluster;
 pub type FindSuite = fn(&TestConfig, &Arc<Cluster>) -> Result<Arc<dyn Suite>>;
 
 /// Commands that take part in a run. The run calls these methods in their order here, and either
-/// [`drive`](Suite::drive) or [`sweep`](Suite::sweep).
+/// [`drive`](Suite::drive) or [`try_points`](Suite::try_points).
 #[async_trait]
 pub trait Suite: Send + Sync {
     /// Runs the commands that precede the faults. Returns whether the run can go on.
@@ -32,9 +32,9 @@ pub trait Suite: Send + Sync {
 
     /// Tries `faults` in turn. Stops after the first that makes a command fail, because its damage
     /// would be blamed on the later ones too.
-    async fn sweep(&self, faults: &[Scheduled], nemesis: &FaultDriver) -> Result<()>;
+    async fn try_points(&self, faults: &[Scheduled], nemesis: &FaultDriver) -> Result<()>;
 
-    /// Returns whether a point of a sweep has failed, and [`finish`](Suite::finish) would still
+    /// Returns whether a point has failed, and [`finish`](Suite::finish) would still
     /// wait for late harm, in case that failure has a waiver.
     fn waits_after_failure(&self) -> bool {
         false

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use labrys_catalog::clients::ClusterSettings;
 use labrys_catalog::description::ClientKind;
 use labrys_catalog::system::{System, find_program, find_programs};
@@ -18,9 +18,8 @@ use labrys_testbed::{LocalTestbed, OBSERVER_ADDRESS};
 use serde::{Deserialize, Serialize};
 
 use crate::faults::start_nemesis_of_check;
-use crate::recorded::result::RunResult;
 use crate::runner::child::{self, tell};
-use crate::runner::{Listener, Message, Purpose, RunRequest, Runner};
+use crate::runner::{Listener, Message, RunRequest, Runner};
 use crate::under_test::Cluster;
 use crate::under_test::trial::Trial;
 use crate::workload::Source;
@@ -62,10 +61,9 @@ impl SystemCheck {
         Ok((!works).then(|| directory.keep()))
     }
 
-    /// Has `run` simulate a short run twice. Fails if the system cannot be simulated, or the runs
-    /// differ.
-    pub fn in_simulator(&self, run: impl Fn(&RunRequest) -> RunResult) -> Result<()> {
-        let out = tempfile::tempdir().context("creating a temporary directory")?;
+    /// Returns the request for a short simulated run in `out`, which shows whether the system can
+    /// be simulated.
+    pub fn in_simulator(&self, out: &Path) -> Result<RunRequest> {
         let (_, workload) = self.find()?;
         // A run needs clients or faults.
         let nemesis = if workload == NO_WORKLOAD { "pause" } else { "none" };
@@ -76,7 +74,7 @@ impl SystemCheck {
             option: Some(self.option.clone()),
             recovery_timeout: Some(labrys_config::RecoveryTimeout(Some(self.recovery_timeout))),
             testbed: Some(TestbedKind::Sim),
-            out: Some(out.path().to_owned()),
+            out: Some(out.to_owned()),
             nemesis: Some(vec![nemesis.to_owned()]),
             time_limit: Some(Duration::from_secs(1)),
             rate: Some(10.0),
@@ -85,9 +83,7 @@ impl SystemCheck {
             swarm: Some(false),
             ..TestOptions::default()
         };
-        let request =
-            RunRequest { purpose: Purpose::Determinism, ..RunRequest::new(options).with_seed(1) };
-        run(&request).directory().map(drop)
+        Ok(RunRequest::new(options).with_seed(1))
     }
 
     /// Returns the system and the workload.

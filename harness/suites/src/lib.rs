@@ -1,9 +1,8 @@
-//! The user's own commands as a workload: a test suite, a template of commands, a sweep, or a
-//! test that drives the cluster itself.
+//! The user's own commands as a workload: a test suite, a template of commands, or a test
+//! that drives the cluster itself.
 //!
 //! Within a run, [`find`] returns the commands as a [`Suite`](labrys_run::suite::Suite). The module
-//! `executor` runs each, and `judgement` and `junit` say how it went. Across runs, a [`sweep`]
-//! gives each execution one fault.
+//! `executor` runs each, and `judgement` and `junit` say how it went.
 
 #![cfg(target_os = "linux")]
 
@@ -13,7 +12,6 @@ mod judgement;
 mod junit;
 mod own_test;
 mod shell;
-pub mod sweep;
 mod template;
 
 pub use commands::find;

@@ -175,7 +175,7 @@ impl Suite for OwnTest {
         Ok(())
     }
 
-    async fn sweep(&self, _: &[Scheduled], _: &FaultDriver) -> Result<()> {
+    async fn try_points(&self, _: &[Scheduled], _: &FaultDriver) -> Result<()> {
         unreachable!("the configuration of a test has no sweep")
     }
 

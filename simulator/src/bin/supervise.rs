@@ -16,7 +16,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     };
     let config = labrys_simulator::Config {
         seed: seed.parse()?,
-        date: labrys_simulator::next_midnight(),
+        // 2027-01-01, so that a seed gives the same run on any day.
+        date: std::time::UNIX_EPOCH + std::time::Duration::from_secs(1_798_761_600),
         program: program.into(),
         arguments: arguments.to_vec(),
         environment: vec![("PATH".to_owned(), "/usr/local/bin:/usr/bin:/bin".to_owned())],

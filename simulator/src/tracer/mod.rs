@@ -24,6 +24,7 @@ mod memory;
 mod messages;
 mod mirror;
 mod network;
+mod overlays;
 mod processor;
 mod race_points;
 mod random;
@@ -51,6 +52,7 @@ pub fn run(config: &Config, inspector: impl FnOnce(&Path)) -> Result<Summary, Er
     let _claim = sandbox::stay_on_one_cpu().doing("choosing a CPU")?;
     sandbox::run_as_init(
         config,
+        sandbox::Files::Simulated,
         |mirror, await_inspection| {
             scheduler::supervise(config, trace, started, mirror, await_inspection)
         },
@@ -61,6 +63,7 @@ pub fn run(config: &Config, inspector: impl FnOnce(&Path)) -> Result<Summary, Er
 pub fn run_untraced(config: &Config) -> Result<(), Error> {
     sandbox::run_as_init(
         config,
+        sandbox::Files::Real,
         |mirror, _| {
             let ended = await_program(config, mirror).doing("running the program");
             // Without a tracer, the remaining processes are still running. Kill them before their

@@ -34,6 +34,7 @@ use walkdir::WalkDir;
 use walkdir::os::unix::MetadataExt as _;
 
 use super::mirror::{Mirror, OnlineChecker};
+use super::overlays::Overlays;
 use super::sys;
 use crate::error::Doing;
 use crate::{Config, DIRECTORY, Error, OUTPUT, places};
@@ -45,12 +46,22 @@ pub const REPLACED: [&str; 5] = ["/tmp", "/var/tmp", "/run", "/dev/shm", "/sys"]
 /// done. No JSON result begins with it.
 const INSPECT: [u8; 1] = [0];
 
+/// How programs see the machine's files.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Files {
+    /// Read-only, and without those in [`REPLACED`], which would keep a run from replaying.
+    Simulated,
+    /// As [`Overlays`].
+    Real,
+}
+
 /// Runs `body` as PID 1 of new namespaces, in a copy of the configured directory.
 ///
 /// `body` gets a callback that it may call once. The callback blocks while this process runs
 /// `inspector` with the path of the mount namespace.
 pub fn run_as_init<T: Serialize + DeserializeOwned>(
     config: &Config,
+    files: Files,
     body: impl FnOnce(Mirror, &dyn Fn() -> io::Result<()>) -> Result<T, Error>,
     inspector: impl FnOnce(&Path),
 ) -> Result<T, Error> {
@@ -71,7 +82,7 @@ pub fn run_as_init<T: Serialize + DeserializeOwned>(
         let body = |mirror| body(mirror, &await_inspection);
         let result = die_with_parent(&parent)
             .doing("starting")
-            .and_then(|()| in_sandbox(config, online_checker, body));
+            .and_then(|()| in_sandbox(config, files, online_checker, body));
         // This fails only if the parent is gone.
         let _ = (&writer).write_all(&serde_json::to_vec(&result).expect("the result has no map"));
     };
@@ -122,6 +133,7 @@ fn die_with_parent(parent: &OwnedFd) -> io::Result<()> {
 
 fn in_sandbox<T>(
     config: &Config,
+    files: Files,
     online_checker: Option<OnlineChecker>,
     body: impl FnOnce(Mirror) -> Result<T, Error>,
 ) -> Result<T, Error> {
@@ -141,8 +153,12 @@ fn in_sandbox<T>(
             mounted => mounted.doing(&format!("hiding {}", directory.display()))?,
         }
     }
+    let overlays = (files == Files::Real).then(|| Overlays::open(config));
     mount_file_systems(config)
         .doing("mounting the file systems (Linux 5.12 or later is needed)")?;
+    if let Some(overlays) = overlays {
+        overlays.mount();
+    }
     set_limits().doing("setting resource limits")?;
     copy_tree(&outside, Path::new(DIRECTORY)).doing("copying the directory in")?;
     let result = body(Mirror::new(&config.mirrored, &outside, online_checker));
@@ -343,7 +359,7 @@ fn layers_of_cache(number: usize) -> String {
 
 /// Mounts an overlay of `lower` at `target`. Its upper directory is `changes` in the directory
 /// `layers`.
-fn mount_overlay(lower: &str, layers: &str, target: &Path) -> io::Result<()> {
+pub fn mount_overlay(lower: &str, layers: &str, target: &Path) -> io::Result<()> {
     let [upper, work] = ["changes", "work"].map(|name| format!("{layers}/{name}"));
     [target, upper.as_ref(), work.as_ref()].iter().try_for_each(std::fs::create_dir_all)?;
     let options = std::ffi::CString::new(format!(

@@ -9,7 +9,7 @@ use labrys_campaign::{Seeds, Series};
 use labrys_checker::verdict::Validity;
 use labrys_config::shard::Shard;
 use labrys_config::{TestOptions, TestbedKind, interrupt};
-use labrys_run::recorded::result::detection_times;
+use labrys_recorded::result::detection_times;
 
 use super::{at_least_one, tester};
 use crate::exit::{Failure, Outcome};

@@ -1,6 +1,5 @@
 //! `labrys own-test`: runs one test for the library of its language. See docs/control.md.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result};
@@ -8,6 +7,7 @@ use labrys_campaign::Tester;
 use labrys_campaign::own_test::terminal::Terminal;
 use labrys_campaign::own_test::{self, Switches, TestOutcome, TestRequest};
 use labrys_config::interrupt;
+use labrys_recorded::result::RunResult;
 use labrys_suites::TERMINAL_VARIABLE;
 
 use crate::exit::Outcome;
@@ -37,18 +37,18 @@ fn perform(request: &str) -> Result<TestOutcome> {
         .context("the library's request is not understood. Install both from the same release")?;
     let switches = Switches::from_environment()?;
     let mut tester = Tester::new(std::env::current_exe()?, log_after_verdict);
-    let name = request.name.clone();
-    tester.on_verdict = Arc::new(move |run| {
+    let name = &request.name;
+    let announce = |run: &RunResult| {
         HAS_VERDICT.store(true, Ordering::Relaxed);
         eprintln!(
             "labrys: {name}, seed {}: {}. Repeating the run to learn more",
             run.seed,
             run.brief()
         );
-    });
+    };
     let terminal = (request.is_live && !switches.is_simulated).then(Terminal::open).transpose()?;
     if let Some(terminal) = &terminal {
         tester.runner.variables.push((TERMINAL_VARIABLE, terminal.path()));
     }
-    own_test::run(&tester, &request, &switches)
+    own_test::run(&tester, &request, &switches, &announce)
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use labrys_checker::verdict::Validity;
-use labrys_run::recorded::result::RunResult;
+use labrys_recorded::result::RunResult;
 use labrys_run::runner::{Listener, Message};
 use labrys_run::under_test::trial::StepStatus;
 use labrys_testbed::process::lock;
@@ -64,7 +64,6 @@ pub fn of_run<T>(run: impl FnOnce(Listener<'_>) -> T) -> T {
         Message::Began(..)
         | Message::Note(_)
         | Message::Violation(_)
-        | Message::Verdict(_)
         | Message::Warning(_)
         | Message::Step(..) => bar.suspend(|| tell(message)),
     });
@@ -183,8 +182,6 @@ pub fn tell(message: Message) {
         Message::Progress(line) | Message::Note(line) | Message::Violation(line) => {
             eprintln!("{line}")
         }
-        // The command prints that itself, with what it knows about the run.
-        Message::Verdict(_) => {}
         Message::Warning(warning) => warning!("{warning}"),
         Message::Step(what, StepStatus::Works(text)) => println!("ok       {what}: {text}"),
         Message::Step(what, StepStatus::Limited(text)) => println!("limited  {what}: {text}"),

@@ -7,18 +7,20 @@ use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, ensure};
 use labrys_campaign::list::write_list;
-use labrys_campaign::{Ledger, Seeds, Series, Subject, Tester, first_seed, validity_of};
+use labrys_campaign::{
+    Ledger, Seeds, Series, SeriesObserver, Subject, SweepLimits, Tester, first_seed, is_sweep,
+    validity_of,
+};
 use labrys_checker::verdict::Validity;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::shard::Shard;
 use labrys_config::{TestOptions, interrupt};
+use labrys_recorded::result::RunResult;
+use labrys_recorded::runs;
 use labrys_reports::ci::Suite;
 use labrys_reports::runs::{Group, RunSummary, counts, groups, violations};
-use labrys_run::recorded::result::RunResult;
-use labrys_run::recorded::runs;
 use labrys_run::runner::{RunRequest, configure};
 use labrys_seed::Seed;
-use labrys_suites::sweep::SweepLimits;
 use labrys_testbed::process::lock;
 use serde_json::{Value, json};
 
@@ -126,8 +128,12 @@ impl SeriesArguments {
         }
     }
 
-    /// Returns the series and its ledger.
-    fn open(&self, options: &TestOptions) -> Result<(Series, Arc<Ledger>), Failure> {
+    /// Returns the series and its ledger. `options` become those with which a resumed one began.
+    fn open(
+        &self,
+        options: &mut TestOptions,
+        earlier_swarm: Option<bool>,
+    ) -> Result<(Series, Arc<Ledger>), Failure> {
         let Limits { test_count, budget, jobs, shard, resume } = self.limits;
         if !options.capabilities().is_local && jobs > Some(1) {
             return Err(Failure::usage(anyhow!(
@@ -138,16 +144,19 @@ impl SeriesArguments {
         let seed = first_seed(options, count, shard.is_some());
         self.seeds(seed.0)?;
         let (config, _) = configure(options, seed).map_err(Failure::usage)?;
+        let earlier = TestOptions { swarm: earlier_swarm, ..options.clone() };
         let subject = Subject {
             out: &config.out,
             name: &config.name,
             campaigns: [(config.name.clone(), options.clone())].into(),
+            earlier_campaigns: [(config.name.clone(), earlier)].into(),
             selection: format!("{shard:?} {}", self.repeat.is_some()),
             seed: seed.0,
             budget,
             resume,
         };
         let ledger = Ledger::open(subject, progress::log).map_err(Failure::of)?;
+        options.clone_from(ledger.options(&config.name));
         let keep_going = self.keep_going || self.repeat.is_some();
         Ok((
             Series {
@@ -162,9 +171,10 @@ impl SeriesArguments {
 }
 
 /// Runs a series. Prints the details of its worst run, and then a summary with the distinct
-/// violations.
+/// violations. `earlier_swarm` is `swarm` for [`Subject::earlier_campaigns`].
 pub fn run(
     request: &RunRequest,
+    earlier_swarm: Option<bool>,
     arguments: &SeriesArguments,
     json: bool,
     pipeline: &mut Pipeline<'_>,
@@ -174,23 +184,22 @@ pub fn run(
     if arguments.keep_going {
         request.options.fail_fast.get_or_insert(false);
     }
-    let options = &request.options;
-    if request.is_sweep() && arguments.repeat.is_some() {
+    let is_sweep = is_sweep(&request.options);
+    if is_sweep && arguments.repeat.is_some() {
         return Err(Failure::usage(anyhow!(
             "--repeat: a sweep is the same each time. Remove the option"
         )));
     }
-    let (series, ledger) = arguments.open(options)?;
+    let (series, ledger) = arguments.open(&mut request.options, earlier_swarm)?;
+    let options = &request.options;
     let first_seed = series.seeds.clone().next().unwrap_or_default();
     let (first, system) = configure(options, Seed(first_seed)).map_err(Failure::usage)?;
     run_output::print_defects(&first);
     run_output::print_missing_faults(options, &first, &system);
     let mut tester = pipeline.tester()?.with_ledger(&ledger);
     tester.sweep = arguments.sweep_limits(series.budget);
-    let options = &if request.is_sweep() { options.clone().after_sweep() } else { options.clone() };
-    let verdicts = Arc::new(Mutex::new(Verdicts::new(&series, options)));
-    let early = Arc::clone(&verdicts);
-    tester.on_verdict = Arc::new(move |run| progress::suspend(|| lock(&early).announce(run)));
+    let options = &if is_sweep { options.clone().with_scheduled_faults() } else { options.clone() };
+    let verdicts = Mutex::new(Verdicts::new(&series, options));
     execute(&tester, request, &series, &first.name, &ledger, pipeline, &verdicts);
     let notes = ledger.conclude();
     let runs = ledger.results(&first.name);
@@ -259,13 +268,18 @@ fn execute(
     };
     save();
     let progress = progress::Campaign::start(series.seeds.remaining(), series.budget);
-    tester.run_series(request, series, |run| {
-        save();
-        progress::suspend(|| lock(verdicts).finish(run));
-        if !series.stops_at(run) {
-            progress.add(run);
-        }
-    });
+    let observer = SeriesObserver {
+        announce: &|run| progress::suspend(|| lock(verdicts).announce(run)),
+        on_result: &|run| {
+            save();
+            progress::suspend(|| lock(verdicts).finish(run));
+            if !series.stops_at(run) {
+                progress.add(run);
+            }
+        },
+        ..SeriesObserver::default()
+    };
+    tester.run_series(request, series, &observer);
 }
 
 /// Returns the directory of a run, and those of the other violations of its sweep.

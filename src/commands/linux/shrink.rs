@@ -118,7 +118,7 @@ pub fn run(mut arguments: Arguments) -> Outcome {
     interrupt::install()?;
     let tester = super::tester()?;
     let journal = match (arguments.run_directory(), &arguments.file) {
-        (Some(run), None) => RunDirectory::open(run).map_err(Failure::usage)?.trials(),
+        (Some(run), None) => RunDirectory::open(run).map_err(Failure::usage)?.attempts(),
         (None, _) | (_, Some(_)) => arguments.output().with_extension("trials.jsonl"),
     };
     let mut runs =

@@ -289,7 +289,8 @@ fn check(arguments: CheckArguments) -> Outcome {
         print_logs(&logs);
         return Ok(exit::ENVIRONMENT);
     }
-    let replayed = check.in_simulator(|request| tester.run_quietly(request));
+    let out = tempfile::tempdir()?;
+    let replayed = check.in_simulator(out.path()).and_then(|request| tester.check_replay(&request));
     interrupt::check().map_err(Failure::of)?;
     let system = shell::path(&check.system);
     let (found, workload) = check.find().map_err(Failure::of)?;
@@ -299,7 +300,7 @@ fn check(arguments: CheckArguments) -> Outcome {
             (StepStatus::Works("two simulated runs made the same system calls".to_owned()), "sim")
         }
         Err(error) => {
-            let error = error.to_string();
+            let error = format!("{error:#}");
             let first_line = error.lines().next().unwrap_or_default();
             let options =
                 if has_clients { "--nemesis none" } else { "--workload none --nemesis pause" };

@@ -3,16 +3,16 @@
 use std::path::PathBuf;
 use std::sync::Mutex;
 
-use labrys_campaign::random_seed;
+use labrys_campaign::{Caller, is_sweep, random_seed};
 use labrys_checker::verdict::Validity;
 use labrys_config::inventory::Inventory;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{ConfigError, TestConfig, TestOptions, TestbedKind, interrupt};
+use labrys_recorded::result::RunResult;
+use labrys_recorded::runs;
 use labrys_run::campaign_file::CampaignFile;
-use labrys_run::recorded::result::RunResult;
-use labrys_run::recorded::runs;
 use labrys_run::resolve::chosen;
-use labrys_run::runner::{Message, RunRequest};
+use labrys_run::runner::RunRequest;
 use labrys_testbed::process::lock;
 
 use super::run_output::{RunPrinter, warn_of};
@@ -138,7 +138,7 @@ fn execute(
     pipeline: &mut Pipeline<'_>,
 ) -> Outcome {
     interrupt::install()?;
-    let is_sweep = RunRequest::new(options.clone()).is_sweep();
+    let is_sweep = is_sweep(&options);
     let limits = if is_sweep { arguments.series.for_sweep() } else { arguments.series.clone() };
     if limits.is_series(is_sweep || options.violation.is_some()).map_err(Failure::usage)? {
         if options.violation.is_some() && options.capabilities().replays {
@@ -151,7 +151,10 @@ fn execute(
             Some(file) => file.request(options),
             None => RunRequest::new(options),
         };
-        return series::run(&request, &limits, arguments.json, pipeline);
+        let as_written = arguments.options.swarm.or(file.and_then(|file| file.options.swarm));
+        let has_campaign = file.is_some() || arguments.bug.is_some();
+        let earlier_swarm = as_written.or(Some(!has_campaign));
+        return series::run(&request, earlier_swarm, &limits, arguments.json, pipeline);
     }
     options.seed.get_or_insert_with(random_seed);
     let request = match file {
@@ -177,10 +180,8 @@ fn execute(
         lock(&printer).announce(&config_of(&directory)?, &directory)
     };
     let result = progress::of_run(|listener| {
-        tester.run(&request, &|message| match message {
-            Message::Verdict(result) => progress::suspend(|| warn_of(announce(&result))),
-            other => listener(other),
-        })
+        let announce = |result: &RunResult| progress::suspend(|| warn_of(announce(result)));
+        tester.run_for(&request, Caller { announce: &announce, ..Caller::new(listener) })
     });
     if let (Some(path), Some(_)) = (&result.run_directory, &result.error) {
         // What was recorded before the error has been checked.
@@ -190,7 +191,7 @@ fn execute(
     let config = config_of(&directory)?;
     run_output::print_sweep(&result);
     let exit_code = match lock(&printer).report(&config, &directory, Some(pipeline)) {
-        Err(failure) if result.is(Validity::Invalid) && !directory.verdict().exists() => {
+        Err(failure) if result.is(Validity::Invalid) && !directory.has_verdict() => {
             println!("{result}");
             pipeline.add(runs::suite(&config.name, vec![runs::case(&result)], Validity::Invalid));
             after_writing(Err(failure.error), Ok(exit::of(Validity::Invalid)))?

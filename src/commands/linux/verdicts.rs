@@ -7,7 +7,7 @@ use labrys_campaign::{Seeds, Series};
 use labrys_checker::verdict::Validity;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{TestConfig, TestOptions, interrupt};
-use labrys_run::recorded::result::RunResult;
+use labrys_recorded::result::RunResult;
 use labrys_run::runner::configure;
 use labrys_seed::Seed;
 

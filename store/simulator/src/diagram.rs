@@ -8,8 +8,8 @@ use labrys_config::TestConfig;
 use labrys_config::files::write_file;
 use labrys_config::run_directory::RunDirectory;
 use labrys_history::{EventKind, EventRef, History, Process};
+use labrys_recorded::result::first_violation;
 use labrys_reports::lamport::{Arrow, Diagram, Mark, Span, Window, svg};
-use labrys_run::recorded::result::first_violation;
 
 use crate::run::traced;
 use crate::scenario::{Interval, Scenario, ScenarioRun};

@@ -11,7 +11,8 @@
 use std::cell::RefCell;
 
 use labrys_campaign::shrink::{
-    Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, reseeded, with_faults,
+    AttemptOutcome, Attempts, Failed, Limits, OutOfRuns, Search, Shrunk, Size, reseeded,
+    with_faults,
 };
 use labrys_config::TestConfig;
 use labrys_faults::plan::TimedFault;
@@ -45,14 +46,14 @@ pub fn shrink(
         violates: Some(violates.clone()),
         ..config.simulation.clone()
     });
-    let trials = &mut Simulations { simulation: &simulation, violates, blames_defect };
+    let attempts = &mut Simulations { simulation: &simulation, violates, blames_defect };
     let mut search = Search {
         best: config.test.clone(),
         failed,
         runs: 1,
         limits,
         required_violations: 1,
-        trials,
+        attempts,
         report,
     };
     let listed = search.accept(explicit(&config.test, &simulated));
@@ -98,20 +99,20 @@ struct Simulations<'a> {
     blames_defect: bool,
 }
 
-impl Trials for Simulations<'_> {
-    fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<Trial, OutOfRuns> {
+impl Attempts for Simulations<'_> {
+    fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<AttemptOutcome, OutOfRuns> {
         let candidate = Config {
             test: reseeded(candidate, "shrink", attempt),
             simulation: self.simulation.borrow().clone(),
         };
-        let Ok(simulated) = simulate(&candidate) else { return Ok(Trial::Rejected) };
+        let Ok(simulated) = simulate(&candidate) else { return Ok(AttemptOutcome::Rejected) };
         Ok(match failed(&candidate.test, &simulated, Some(&self.violates)) {
             Some(failed)
                 if !(self.blames_defect && fails_without_defect(&candidate, &self.violates)) =>
             {
-                Trial::Failed(Box::new(candidate.test), failed)
+                AttemptOutcome::Failed(Box::new(candidate.test), failed)
             }
-            _ => Trial::Passed,
+            _ => AttemptOutcome::Passed,
         })
     }
 

@@ -5,6 +5,7 @@
 
 pub mod campaign;
 mod result;
+pub mod run;
 mod verdict;
 
 use serde_json::Value as Json;
@@ -30,10 +31,10 @@ pub(crate) fn apply(format: Format, version: u32, json: &mut Json) {
             // Version 2 only adds to these.
             Format::Run | Format::Journal => {}
             // It has only one version.
-            Format::Trials => {}
+            Format::Attempts => {}
         }
     }
-    // Versions 3 and 4 only add to each format.
+    // The later versions only add to each document.
     // A verdict or a result that is written again is of the current version. A run stays what it
     // is.
     if format != Format::Run

@@ -5,6 +5,7 @@
 //! one history.
 
 mod archive;
+mod follow_up;
 mod jepsen;
 mod stored_run;
 
@@ -19,6 +20,7 @@ use labrys_history::{FUNCTIONS, File, Input, ReadError, ReadOptions};
 use labrys_sanitize::text;
 use tempfile::TempDir;
 
+pub use follow_up::FollowUp;
 pub use jepsen::{FromRun, JepsenRun};
 pub use stored_run::{StoredRun, Writer};
 
@@ -252,7 +254,11 @@ impl Search<'_> {
         if let Some(run) = StoredRun::at(&directory.path)?
             && (run.spec().exists() || run.history().exists())
         {
-            let history = child(directory, StoredRun::HISTORY);
+            let history = if run.has_first_run() {
+                child(&child(directory, StoredRun::FIRST_RUN), StoredRun::HISTORY)
+            } else {
+                child(directory, StoredRun::HISTORY)
+            };
             self.found.push(Found::single(history, Origin::Labrys(run)));
             return Ok(());
         }

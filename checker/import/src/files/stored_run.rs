@@ -5,10 +5,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use labrys_checker::CheckSpec;
-use labrys_stored::{FIRST_VERSION, Format};
+use labrys_checker::verdict::Verdict;
+use labrys_stored::{FIRST_VERSION, Format, migrations};
 use serde::{Deserialize, Serialize};
 
-/// The directory of a run of Labrys.
+use super::FollowUp;
+
+/// The directory of a run of Labrys, or of a [`FollowUp`].
 #[derive(Clone)]
 pub struct StoredRun {
     path: PathBuf,
@@ -50,6 +53,13 @@ impl StoredRun {
     pub const SPEC: &str = "internal/check.json";
     /// The file with the [`Writer`].
     pub const WRITER: &str = "internal/version.json";
+    /// The file with the verdict.
+    pub const VERDICT: &str = "verdict.json";
+    /// The file with the [`FollowUp`] that the directory belongs to. It is written when the first
+    /// run begins, so that the verdict of that run is never taken for the whole.
+    pub const FOLLOW_UP: &str = "internal/follow-up.json";
+    /// The directory to which the first run of a [`FollowUp`] moves once it has passed.
+    pub const FIRST_RUN: &str = "first-run";
 
     /// Returns the run in `directory`, if there is one.
     ///
@@ -61,10 +71,12 @@ impl StoredRun {
         }
         let shown = directory.display();
         let path = directory.canonicalize().with_context(|| shown.to_string())?;
-        ensure!(
-            !path.join("internal").is_symlink(),
-            "{shown}/internal is a symbolic link, which no run creates. Remove it"
-        );
+        for name in ["internal", StoredRun::FIRST_RUN, "first-run/internal"] {
+            ensure!(
+                !path.join(name).is_symlink(),
+                "{shown}/{name} is a symbolic link, which no run creates. Remove it"
+            );
+        }
         let run = StoredRun { path };
         run.writer()?;
         Ok(Some(run))
@@ -80,12 +92,58 @@ impl StoredRun {
         read().with_context(|| path.display().to_string())
     }
 
+    /// Returns whether the history and the nodes' files are in [`StoredRun::FIRST_RUN`].
+    pub fn has_first_run(&self) -> bool {
+        self.path.join(StoredRun::FIRST_RUN).join(StoredRun::CONFIG).is_file()
+    }
+
+    fn file_of_run(&self, name: &str) -> PathBuf {
+        if self.has_first_run() {
+            self.path.join(StoredRun::FIRST_RUN).join(name)
+        } else {
+            self.path.join(name)
+        }
+    }
+
     pub(super) fn history(&self) -> PathBuf {
-        self.path.join(StoredRun::HISTORY)
+        self.file_of_run(StoredRun::HISTORY)
     }
 
     pub(super) fn spec(&self) -> PathBuf {
-        self.path.join(StoredRun::SPEC)
+        self.file_of_run(StoredRun::SPEC)
+    }
+
+    /// Returns the follow-up that the directory belongs to, if any.
+    pub fn follow_up(&self) -> Result<Option<FollowUp>> {
+        let path = self.path.join(StoredRun::FOLLOW_UP);
+        let named = || path.display().to_string();
+        let mark = if self.writer()?.schema < migrations::run::FIRST_WITH_MARK {
+            let [campaign, verdict] = [StoredRun::CONFIG, StoredRun::VERDICT]
+                .map(|name| labrys_stored::read(&self.path.join(name)).unwrap_or_default());
+            migrations::run::mark_of_follow_up(&String::from_utf8_lossy(&campaign), &verdict)
+                .map(<[u8]>::to_vec)
+        } else if path.exists() || self.has_first_run() {
+            Some(labrys_stored::read(&path).with_context(named)?)
+        } else {
+            None
+        };
+        mark.map(|mark| serde_json::from_slice(&mark).with_context(named)).transpose()
+    }
+
+    /// Returns the verdict of the directory, given the one of its history. They differ only for a
+    /// [`FollowUp`].
+    pub fn verdict_of_whole(&self, of_history: Verdict) -> Result<Verdict> {
+        let Some(follow_up) = self.follow_up()? else { return Ok(of_history) };
+        let path = self.path.join(StoredRun::VERDICT);
+        let stored = if path.exists() { Some(read_verdict(&path)?) } else { None };
+        Ok(follow_up.verdict(of_history, stored))
+    }
+
+    /// Reads the verdict of the directory. That of a [`FollowUp`] is unknown until it has ended.
+    pub fn read_verdict(&self) -> Result<Verdict> {
+        let own = self.path.join(StoredRun::VERDICT);
+        let path = if own.exists() { own } else { self.file_of_run(StoredRun::VERDICT) };
+        self.verdict_of_whole(read_verdict(&path)?)
     }
 
     /// Reads what the run must satisfy.
@@ -101,4 +159,9 @@ impl StoredRun {
             || -> Result<CheckSpec> { Ok(serde_json::from_slice(&labrys_stored::read(&path)?)?) };
         read().with_context(|| path.display().to_string())
     }
+}
+
+fn read_verdict(path: &Path) -> Result<Verdict> {
+    let read = || -> Result<Verdict> { Ok(Format::Verdict.read(&labrys_stored::read(path)?)?) };
+    read().with_context(|| path.display().to_string())
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context;
 use labrys_checker::verdict::Validity;
@@ -12,24 +12,23 @@ use labrys_config::output::{self, Content};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::shard::Shard;
 use labrys_config::{RecordedViolation, TestConfig, TestOptions, interrupt};
-use labrys_run::recorded::result::RunResult;
+use labrys_recorded::result::RunResult;
 use labrys_run::runner::{RunRequest, configure};
 use labrys_seed::Seed;
 
 use super::results::Reproduction;
 use super::waivers::{Waivers, signature};
 use super::{GateFile, QueuedRun};
-use crate::real_nodes::on_real_nodes;
-use crate::schedule::{MAX_CONSECUTIVE_ERRORS, Schedule, Slot};
-use crate::{Seeds, Series, Tester};
+use crate::agenda::{Agenda, MAX_CONSECUTIVE_ERRORS, Slot};
+use crate::follow_up::Announce;
+use crate::placement::on_real_nodes;
+use crate::{Caller, Seeds, Series, SeriesObserver, Tester};
 
 /// A campaign and its progress.
 pub struct Campaign {
     pub name: String,
-    /// Wall time used so far.
-    pub spent: Duration,
     options: TestOptions,
-    pub schedule: Schedule,
+    pub agenda: Agenda,
     jobs: Option<u64>,
     repetitions: u64,
     directory: PathBuf,
@@ -39,11 +38,11 @@ impl Campaign {
     /// Creates the campaign `name` of `gate`, and writes its options to `OUT/NAME/campaign.toml`.
     pub fn new(
         name: &str,
+        options: &TestOptions,
         gate: &GateFile,
         series: &Series,
         out: &Path,
     ) -> anyhow::Result<Campaign> {
-        let options = &gate.campaigns[name];
         let directory = out.join(name);
         output::create(&directory, Content::Runs)
             .with_context(|| directory.display().to_string())?;
@@ -57,9 +56,8 @@ impl Campaign {
         let series = Series { seeds, ..*series };
         Ok(Campaign {
             name: name.to_owned(),
-            spent: Duration::ZERO,
             options: TestOptions { out: Some(out.to_owned()), ..options.clone() },
-            schedule: Schedule::of(&RunRequest::new(options.clone()), &series).in_gate(real_every),
+            agenda: Agenda::of(options, &series).in_gate(real_every),
             jobs: series.jobs,
             repetitions: gate.repetitions,
             directory,
@@ -73,19 +71,18 @@ impl Campaign {
     }
 
     /// Executes the next batch of runs: as many as may run concurrently.
-    pub fn run_batch(&mut self, tester: &Tester) -> Vec<RunResult> {
-        let started = Instant::now();
+    pub fn run_batch(&mut self, tester: &Tester, announce: Announce<'_>) -> Vec<RunResult> {
         let request = RunRequest::new(self.options.clone());
-        let mut runs =
-            self.schedule.take_turn(self.schedule.jobs(), |slot| tester.run_slot(&request, slot));
+        let observer = SeriesObserver { announce, ..SeriesObserver::default() };
+        let perform = |slot| tester.run_slot(&request, slot, &[], &observer);
+        let mut runs = self.agenda.take_turn(self.agenda.jobs(), perform);
         prune(&mut runs, &self.options, tester);
-        if self.schedule.is_stopped() {
+        if self.agenda.is_stopped() {
             (tester.log)(&format!(
                 "{}: giving up after {MAX_CONSECUTIVE_ERRORS} runs without a verdict",
                 self.name
             ));
         }
-        self.spent += started.elapsed();
         runs
     }
 
@@ -99,7 +96,7 @@ impl Campaign {
         let prefix = format!("{}/", self.name);
         let mut known = known.clone();
         known.retain(|signature, _| signature.starts_with(&prefix));
-        let slots = self.schedule.take_all();
+        let slots = self.agenda.take_all();
         let run = |slot: Slot| QueuedRun {
             campaign: self.name.clone(),
             seed: slot.seed,
@@ -108,7 +105,7 @@ impl Campaign {
                 ..slot.options(&self.options)
             })),
             known: known.clone(),
-            sweep_shard: (self.schedule.sweep_seed() == Some(slot.seed))
+            sweep_shard: (self.agenda.sweep_seed() == Some(slot.seed))
                 .then(|| format!("{}/{}", shard.number, shard.count)),
             sweep_budget: budget,
             is_for_real_nodes: slot.is_for_real_nodes,
@@ -124,14 +121,15 @@ impl Campaign {
         new: &[Violation],
         tester: &Tester,
     ) -> anyhow::Result<BTreeMap<String, Reproduction>> {
-        let options = self.schedule.slot(run.seed).options(&self.options);
+        let options = self.agenda.slot(run.seed).options(&self.options);
         // A sweep has repeated its violations already.
         let shown_by = |run: &RunResult, violation: &Violation| {
             run.sweep.as_ref().and(RunDirectory::open(run.directory_of(&violation.id)?).ok())
         };
         let repeat = |options: &TestOptions, jobs, tester: &Tester| {
             let series = Series { jobs, ..Series::of(Seeds::repeated(run.seed, self.repetitions)) };
-            let mut runs = tester.run_series(&RunRequest::new(options.clone()), &series, |_| ());
+            let request = RunRequest::new(options.clone());
+            let mut runs = tester.run_series(&request, &series, &SeriesObserver::default());
             prune(&mut runs, options, tester);
             runs
         };
@@ -144,7 +142,9 @@ impl Campaign {
         } else if self.options.capabilities().replays {
             // A simulated run is deterministic, so one repetition is enough.
             let request = RunRequest::new(options.clone()).with_seed(run.seed);
-            vec![tester.run_quietly(&RunRequest { is_repetition: true, ..request })]
+            let listener = |message| tester.log_new_warning(&request, message);
+            let caller = Caller { knows_violation: true, ..Caller::new(&listener) };
+            vec![tester.run_for(&request, caller)]
         } else {
             repeat(&self.options, self.jobs, tester)
         };

@@ -2,7 +2,7 @@
 
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_checker::violation::Violation;
-use labrys_run::recorded::result::{RunResult, SweepProgress, UndecidedCheck};
+use labrys_recorded::result::{RunResult, SweepProgress, UndecidedCheck};
 
 use super::QueuedRun;
 use super::waivers::{WHOLE_RESULT, covering};

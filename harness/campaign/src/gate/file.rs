@@ -39,6 +39,8 @@ pub struct GateFile {
     pub(super) waivers: Waivers,
     /// The campaigns by name. Their seeds are ignored, except in those that record a violation.
     pub(super) campaigns: BTreeMap<String, TestOptions>,
+    /// The same without a default for `swarm`: see [`Subject::earlier_campaigns`](crate::Subject).
+    pub(super) as_written: BTreeMap<String, TestOptions>,
 }
 
 /// A gate file as it is written.
@@ -70,7 +72,7 @@ pub struct RawGateFile {
 enum Campaign {
     /// The path of a campaign file, relative to this one.
     File(PathBuf),
-    /// The options themselves. An empty table randomizes all of them.
+    /// The options themselves. Unless they name faults, the unset ones are randomized.
     Options(Box<TestOptions>),
 }
 
@@ -81,7 +83,6 @@ impl GateFile {
     /// campaign, named after the file.
     pub fn read(path: &Path) -> anyhow::Result<GateFile> {
         let text = read_input(path)?;
-        let text = labrys_stored::migrations::campaign::migrated(&text).unwrap_or(text);
         let table: toml::Table = parse_toml(&text, path)?;
         if ["campaigns", "budget", "test-count"].iter().any(|key| table.contains_key(*key)) {
             return GateFile::validate(parse_toml(&text, path)?, path);
@@ -101,9 +102,11 @@ impl GateFile {
         );
         let directory = path.parent().unwrap_or(Path::new(""));
         let mut campaigns = BTreeMap::new();
+        let mut as_written = BTreeMap::new();
         for (name, campaign) in raw.campaigns {
             let options = campaign.options(&name, directory);
-            let options = options.with_context(|| format!("{file}: campaign `{name}`"))?;
+            let (options, swarm) = options.with_context(|| format!("{file}: campaign `{name}`"))?;
+            as_written.insert(name.clone(), TestOptions { swarm, ..options.clone() });
             campaigns.insert(name, options);
         }
         let waivers = raw.waivers.as_deref().unwrap_or(Path::new("waivers.toml"));
@@ -114,16 +117,21 @@ impl GateFile {
             real_every: raw.real_every.unwrap_or(DEFAULT_REAL_EVERY),
             waivers: waivers::read(&directory.join(waivers), raw.waivers.is_some())?,
             campaigns,
+            as_written,
         })
     }
 }
 
 impl Campaign {
-    /// Returns the validated options.
-    fn options(self, name: &str, directory: &Path) -> Result<TestOptions, ConfigError> {
+    /// Returns the validated options, and `swarm` as the file has it.
+    fn options(
+        self,
+        name: &str,
+        directory: &Path,
+    ) -> Result<(TestOptions, Option<bool>), ConfigError> {
         let options = match self {
             Campaign::File(file) => TestOptions::read(&directory.join(file))?,
-            // An empty table randomizes all options, as `labrys test` does when it is given none.
+            // An empty table stands for `swarm = true`.
             Campaign::Options(options) if *options == TestOptions::default() => {
                 TestOptions { swarm: Some(true), ..TestOptions::default() }
             }
@@ -135,10 +143,10 @@ impl Campaign {
         // The campaign's name overrides any name in its options, so that run directories and
         // signatures use the same name.
         let own = TestOptions { name: Some(name.to_owned()), ..TestOptions::default() };
-        // `swarm` stays as it is written, because the checksum of saved progress covers it.
-        let options = TestOptions { swarm: options.swarm, ..chosen(own, Some(options))? };
+        let swarm = options.swarm;
+        let options = chosen(own, Some(options))?;
         configure(&options, Seed(0))?;
-        Ok(options)
+        Ok((options, swarm))
     }
 }
 
@@ -224,16 +232,28 @@ mod tests {
     }
 
     #[test]
-    fn options_are_randomized_on_request_or_if_none_is_set() {
+    fn options_are_randomized_unless_a_campaign_describes_one_test() {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("gate.toml");
-        let text = "budget = '1m'\n[campaigns.none]\n[campaigns.some]\nnodes = 3\n\
-                    [campaigns.drawn]\nnodes = 3\nswarm = true";
-        std::fs::write(&file, text).expect("written");
-        let campaigns = GateFile::read(&file).expect("a gate").campaigns;
-        let are_randomized =
-            ["none", "some", "drawn"].map(|name| campaigns[name].swarm == Some(true));
-        assert_eq!(are_randomized, [true, false, true]);
+        let service = directory.path().join("system.toml");
+        let role = "{ port = 80, start = ['true'] }";
+        std::fs::write(&service, format!("roles.app = {role}\nroles.db = {role}")).unwrap();
+        let driven = format!("testbed = 'sim'\ncommand = ['true']\nsystem = {service:?}");
+        for (campaign, is_randomized) in [
+            ("", true),
+            ("nodes = 3", true),
+            ("swarm = false", false),
+            ("nemesis = ['kill']", false),
+            ("nemesis = ['kill']\nswarm = true", true),
+            ("faults = [{ at-ms = 1, duration-ms = 1, kind = 'kill', target = 'n1' }]", false),
+            ("own-test = 'a'\ncommand = ['true']\nsystem = 'labrys-store'", false),
+            (&driven, false),
+            (&format!("{driven}\nsweep = false"), true),
+        ] {
+            std::fs::write(&file, format!("budget = '1m'\n[campaigns.a]\n{campaign}")).unwrap();
+            let campaigns = GateFile::read(&file).expect(campaign).campaigns;
+            assert_eq!(campaigns["a"].swarm, Some(is_randomized), "{campaign}");
+        }
     }
 
     #[test]

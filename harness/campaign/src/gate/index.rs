@@ -5,8 +5,8 @@ use std::path::Path;
 
 use labrys_checker::verdict::Validity;
 use labrys_config::run_directory::RunDirectory;
+use labrys_recorded::result::RunResult;
 use labrys_reports::runs::RunSummary;
-use labrys_run::recorded::result::RunResult;
 
 use super::{FILE, Results, Summary};
 
@@ -39,9 +39,16 @@ fn judge(gate: &Results, root: &Path, run: &RunSummary) -> Option<Validity> {
     let result = if run.path.is_empty() {
         own.iter().find(|result| Some(result.seed) == run.seed)?.clone()
     } else {
-        // An earlier gate may have left it, with the same seed and another violation.
         let directory = RunDirectory::open(&root.join(&run.path)).ok()?;
-        RunResult::of_verdict(&directory.read_config().ok()?, &directory.read_verdict().ok()?)
+        if directory.has_first_run() {
+            // Only the gate has the violations of a sweep or of the check of a fix. A campaign has
+            // at most one of these for each shard.
+            let is_follow_up = |result: &&RunResult| result.sweep.is_some() || own.len() == 1;
+            own.iter().filter(is_follow_up).max_by_key(|result| result.validity)?.clone()
+        } else {
+            // An earlier gate may have left it, with the same seed and another violation.
+            RunResult::of_verdict(&directory.read_config().ok()?, &directory.read_verdict().ok()?)
+        }
     };
     let alone = Results {
         campaigns: BTreeMap::from([(run.name.clone(), vec![result])]),

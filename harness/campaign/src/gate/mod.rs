@@ -26,6 +26,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::Context;
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_checker::violation::Violation;
+use labrys_config::date::RUNS_PER_GATE;
 use labrys_config::{TestOptions, interrupt};
 use labrys_sort::{InsertAll as _, SharedSort as _};
 use labrys_testbed::process::lock;
@@ -38,18 +39,16 @@ use self::results::Status;
 pub use self::results::{FILE, Results};
 pub use self::summary::{Report, Summary};
 use labrys_config::shard::Shard;
-use labrys_run::recorded::result::RunResult;
+use labrys_recorded::result::RunResult;
 use labrys_run::runner::RunRequest;
 
 use self::waivers::{Day, Waivers, covering, signature};
-use crate::schedule::Slot;
-use crate::{Ledger, Seeds, Series, Subject, Tester};
+use crate::agenda::{Agenda, Campaigns, Slot, take_turns};
+use crate::{Ledger, Seeds, Series, SeriesObserver, Subject, Tester};
 
 /// The largest seed of a gate. The seed of a run is the gate's seed times a million plus the run's
 /// number, and must fit in 63 bits.
 pub const MAX_SEED: u64 = 9_000_000_000_000;
-/// A power of ten, so that the gate's seed can be read off a run's seed.
-pub(crate) const RUNS_PER_GATE: u64 = 1_000_000;
 
 /// The settings of a gate that are not in its file.
 pub struct Settings {
@@ -120,6 +119,7 @@ impl Gate {
             out: &settings.out,
             name: "gate",
             campaigns: file.campaigns.clone(),
+            earlier_campaigns: file.as_written.clone(),
             selection: format!("{:?} {:?}", settings.seed, settings.shard),
             seed: settings.seed.unwrap_or(day.as_number()),
             budget: file.budget,
@@ -135,12 +135,13 @@ impl Gate {
         };
         let out =
             fs::canonicalize(&settings.out).with_context(|| settings.out.display().to_string())?;
-        let campaign = |name: &String| Campaign::new(name, &file, &series, &out);
+        let campaign =
+            |name: &String| Campaign::new(name, ledger.options(name), &file, &series, &out);
         let mut campaigns =
             file.campaigns.keys().map(campaign).collect::<anyhow::Result<Vec<_>>>()?;
         // Sweeps go last, so that they can use whatever time is left after each other campaign's
         // first batch.
-        campaigns.shared_sort_by_key(|campaign| campaign.schedule.sweep_seed().is_some());
+        campaigns.shared_sort_by_key(|campaign| campaign.agenda.sweep_seed().is_some());
         let results = Results {
             schema: Results::SCHEMA,
             seed,
@@ -162,30 +163,9 @@ impl Gate {
     }
 
     /// Runs the campaigns on this machine until they are done or the budget is spent.
-    ///
-    /// Every campaign gets a turn before any violation is reproduced, because reproducing is slow.
-    /// After that, the campaign that has used the least time goes next.
     pub fn run_locally(&mut self, observer: &Observer<'_>) {
         self.save(observer);
-        let indices = 0..self.campaigns.len();
-        let mut first_turns = Vec::new();
-        for index in indices.clone() {
-            if self.campaigns[index].schedule.wants_turn() {
-                first_turns.push((index, self.turn(index, observer)));
-            }
-        }
-        for (index, runs) in first_turns {
-            self.record(index, runs);
-        }
-        loop {
-            let unfinished =
-                indices.clone().filter(|index| self.campaigns[*index].schedule.wants_turn());
-            let Some(index) = unfinished.min_by_key(|index| self.campaigns[*index].spent) else {
-                break;
-            };
-            let runs = self.turn(index, observer);
-            self.record(index, runs);
-        }
+        take_turns(&mut Local { gate: self, observer });
         self.results.interrupted = interrupt::received().is_some();
     }
 
@@ -208,11 +188,11 @@ impl Gate {
             let runs: Vec<QueuedRun> = runs.collect();
             self.submit(runs.clone(), server, observer)?;
             let results = self.results().campaigns;
-            for Campaign { name, schedule, .. } in &mut self.campaigns {
+            for Campaign { name, agenda, .. } in &mut self.campaigns {
                 let own = runs.iter().filter(|run| run.campaign == *name);
                 let own: BTreeSet<u64> = own.map(|run| run.seed).collect();
                 let ended = results[name].iter().filter(|run| own.contains(&run.seed));
-                schedule.replace_missed(ended);
+                agenda.replace_missed(ended);
             }
             let is_over = self.ledger.budget_left() == Some(Duration::ZERO);
             if self.remaining_runs() == 0 || is_over || interrupt::received().is_some() {
@@ -325,7 +305,7 @@ impl Gate {
     pub fn remaining_runs(&self) -> u64 {
         self.campaigns
             .iter()
-            .map(|campaign| campaign.schedule.remaining_runs())
+            .map(|campaign| campaign.agenda.remaining_runs())
             .fold(0, u64::saturating_add)
     }
 
@@ -360,16 +340,15 @@ impl Gate {
 
     /// Executes the next batch of a campaign.
     fn turn(&mut self, index: usize, observer: &Observer<'_>) -> Vec<RunResult> {
-        let mut tester = self.tester_of(index);
-        let logged: Arc<Mutex<BTreeSet<u64>>> = Arc::default();
+        let tester = self.tester_of(index);
+        let logged = Mutex::new(BTreeSet::new());
         let log_run = self.logger(index);
-        let log_once = Arc::new(move |run: &RunResult| {
+        let log_once = |run: &RunResult| {
             if lock(&logged).insert(run.seed) {
                 log_run(run);
             }
-        });
-        tester.on_verdict = log_once.clone();
-        let runs = self.campaigns[index].run_batch(&tester);
+        };
+        let runs = self.campaigns[index].run_batch(&tester, &log_once);
         self.save(observer);
         for run in &runs {
             log_once(run);
@@ -381,7 +360,6 @@ impl Gate {
     /// Adds runs to the results, and reproduces those of their violations that are neither known
     /// nor reproduced yet.
     fn record(&mut self, index: usize, runs: Vec<RunResult>) {
-        let started = Instant::now();
         for mut run in runs {
             let campaign = &self.campaigns[index];
             let is_new = |violation: &&Violation| {
@@ -402,7 +380,6 @@ impl Gate {
             }
             self.results.campaigns.entry(campaign.name.clone()).or_default().push(run);
         }
-        self.campaigns[index].spent += started.elapsed();
     }
 
     /// Returns a function that logs the verdict of a run of this campaign.
@@ -423,6 +400,26 @@ impl Gate {
             };
             log(&format!("{name} seed {}{place}: {result}", run.seed));
         }
+    }
+}
+
+/// A gate whose runs are made on this machine.
+struct Local<'a> {
+    gate: &'a mut Gate,
+    observer: &'a Observer<'a>,
+}
+
+impl Campaigns for Local<'_> {
+    fn agendas(&self) -> Vec<&Agenda> {
+        self.gate.campaigns.iter().map(|campaign| &campaign.agenda).collect()
+    }
+
+    fn take_turn(&mut self, index: usize) -> Vec<RunResult> {
+        self.gate.turn(index, self.observer)
+    }
+
+    fn record(&mut self, index: usize, runs: Vec<RunResult>) {
+        self.gate.record(index, runs);
     }
 }
 
@@ -458,9 +455,9 @@ fn execute_queued(run: &QueuedRun, out: &Path, tester: &Tester) -> anyhow::Resul
         TestOptions { out: Some(out.to_owned()), name: Some(run.campaign.clone()), ..options };
     let mut tester = with_waivers(tester, &run.campaign, run.known.clone());
     let log = tester.log;
-    let campaign = run.campaign.clone();
-    tester.on_verdict =
-        Arc::new(move |run| log(&format!("{campaign} seed {}: {}", run.seed, run.brief())));
+    let announce = |result: &RunResult| {
+        log(&format!("{} seed {}: {}", run.campaign, run.seed, result.brief()))
+    };
     if let Some(shard) = &run.sweep_shard {
         tester.sweep.shard = shard.parse().map_err(anyhow::Error::msg)?;
     }
@@ -468,7 +465,8 @@ fn execute_queued(run: &QueuedRun, out: &Path, tester: &Tester) -> anyhow::Resul
     // The submitter has already removed the sweep from the options of the runs that follow it.
     let slot =
         Slot { seed: run.seed, follows_sweep: false, is_for_real_nodes: run.is_for_real_nodes };
-    let mut result = tester.run_slot(&RunRequest::new(options.clone()), slot);
+    let observer = SeriesObserver { announce: &announce, ..SeriesObserver::default() };
+    let mut result = tester.run_slot(&RunRequest::new(options.clone()), slot, &[], &observer);
     prune(std::slice::from_mut(&mut result), &options, &tester);
     Ok(result)
 }

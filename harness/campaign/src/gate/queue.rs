@@ -19,7 +19,7 @@ use async_nats::jetstream::message::PublishMessage;
 use async_nats::jetstream::stream::{self, RetentionPolicy, Stream};
 use async_nats::jetstream::{self, AckKind, Message};
 use async_nats::{Client, ConnectErrorKind};
-use labrys_run::recorded::result::RunResult;
+use labrys_recorded::result::RunResult;
 use labrys_sanitize::{fs, text};
 use serde::{Deserialize, Serialize};
 use tokio::time::{interval, sleep, timeout};

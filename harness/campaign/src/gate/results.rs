@@ -8,7 +8,7 @@ use anyhow::{Context, bail, ensure};
 use labrys_checker::violation::ViolationId;
 use labrys_config::files::{check_own_file, write_file};
 use labrys_config::shard::MAX_SHARDS;
-use labrys_run::recorded::result::RunResult;
+use labrys_recorded::result::RunResult;
 use labrys_sort::SharedSort as _;
 use labrys_stored::Format;
 use serde::{Deserialize, Serialize};

@@ -9,17 +9,17 @@ use labrys_checker::verdict::{Anomaly, UnknownKind, Validity};
 use labrys_checker::violation::ViolationId;
 use labrys_config::files::from_here;
 use labrys_config::run_directory::RunDirectory;
+use labrys_recorded::result::{RunResult, SweepProgress, evidence, never_covered};
+use labrys_recorded::runs::repeat_command;
+use labrys_recorded::runs::{self, TOO_MANY_MISSED};
 use labrys_reports::ci::{Case, Suite};
 use labrys_reports::scope;
 use labrys_reports::summary::word;
-use labrys_run::recorded::result::{RunResult, SweepProgress, evidence, never_covered};
-use labrys_run::recorded::runs::repeat_command;
-use labrys_run::recorded::runs::{self, TOO_MANY_MISSED};
 use labrys_sort::{InsertAll as _, SharedSort as _};
 use serde::Serialize;
 
 use super::results::{Reproduction, Results, Status};
-use super::waivers::{Waiver, can_be_known, covering, formerly_named, signature};
+use super::waivers::{Waiver, can_be_known, covering, signature};
 
 /// What the waiver for a test rests on. A report cannot show whether that holds.
 const TEST_CONTRACT: &str = "a waiver for a test assumes that the command runs all tests, and \
@@ -103,9 +103,6 @@ pub struct ViolationKind<'a> {
     /// The violation in the first run.
     pub reason: &'a str,
     pub waiver: Option<&'a Waiver>,
-    /// The waiver that names this failed test as earlier versions did, and so waives nothing.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub former_waiver: Option<&'a str>,
     pub reproduction: Option<&'a Reproduction>,
     /// The directory of the first run, if it was kept.
     #[serde(skip)]
@@ -161,7 +158,7 @@ impl<'a> Summary<'a> {
                     let (key, waiver) = covering(&results.waivers, name, &violation.id).unzip();
                     excused.extend(key.cloned());
                     is_known &= status == Status::Known;
-                    let mut new = ViolationKind {
+                    let new = ViolationKind {
                         campaign: name,
                         violates: &violation.id,
                         status,
@@ -169,13 +166,9 @@ impl<'a> Summary<'a> {
                         first_seed: run.seed,
                         reason: &violation.message,
                         waiver,
-                        former_waiver: None,
                         reproduction: results.reproductions.get(&signature),
                         run_directory: run.directory_of(&violation.id),
                     };
-                    if status == Status::New && new.is_failed_test() {
-                        new.former_waiver = formerly_named(&results.waivers, &signature);
-                    }
                     violations.entry(signature).or_insert(new).runs += 1;
                 }
                 let mut validity = run.validity;
@@ -205,8 +198,6 @@ impl<'a> Summary<'a> {
                 }
             }
         }
-        excused
-            .extend(violations.values().filter_map(|kind| kind.former_waiver).map(str::to_owned));
         let campaigns = judged.iter().map(|(name, runs)| (*name, Counts::of(runs))).insert_all();
         let sweeps = sweeps(results);
         let is_complete = sweeps.values().all(|sweep| sweep.left == 0)
@@ -350,11 +341,10 @@ impl<'a> Summary<'a> {
         match validity {
             Some(Validity::Valid) => Case::of_run(run.seed, validity, &text, "").excused(),
             Some(Validity::Invalid) => {
-                let (signature, first) = kinds[0];
+                let (_, first) = kinds[0];
                 if first.first_seed == run.seed {
-                    let renaming = first.renaming(signature);
                     // The evidence comes last, because long text is truncated.
-                    text += &format!("\n{renaming}{}{}", first.next_steps(), first.evidence());
+                    text += &format!("\n{}{}", first.next_steps(), first.evidence());
                 }
                 let own = run.violates.iter().find(|violation| violation.id == *first.violates);
                 Case::of_run(run.seed, validity, own.map_or("", |own| &own.message), &text)
@@ -474,19 +464,7 @@ impl ViolationKind<'_> {
         } else {
             ""
         };
-        let renaming = self.renaming(signature);
-        format!("{title}\n  {}\n{evidence}{advice}{renaming}{}", self.reason, self.next_steps())
-    }
-
-    /// Returns the upgrade step for its former waiver, if it has one.
-    fn renaming(&self, signature: &str) -> String {
-        let Some(former) = self.former_waiver else { return String::new() };
-        let [former, new] = [former, signature]
-            .map(|name| labrys_sanitize::text::clean(&toml::Value::from(name).to_string()));
-        format!(
-            "  The waivers of tests have new names (see CHANGELOG.md). If this is the same bug, \
-             rename its waiver\n    from  [{former}]\n    to    [{new}]\n"
-        )
+        format!("{title}\n  {}\n{evidence}{advice}{}", self.reason, self.next_steps())
     }
 
     fn title(&self, signature: &str) -> String {

@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 use anyhow::anyhow;
 use labrys_checker::verdict::{Anomaly, Validity};
 use labrys_checker::violation::ViolationId;
-use labrys_run::recorded::result::UndecidedCheck;
+use labrys_recorded::result::UndecidedCheck;
 
 use super::results::Reproduction;
 use super::summary::{Counts, INCOMPLETE};
@@ -370,26 +370,6 @@ fn with_failed_tests(names: &[&str]) -> RunResult {
         message: "it failed".to_owned(),
     };
     RunResult { violates: names.iter().map(violation).collect(), ..invalid(1, &[]) }
-}
-
-#[test]
-fn a_waiver_with_the_former_name_of_a_test_gets_its_new_name() {
-    let full = |name: &str| format!("a/commands-pass/failed-test/{name}");
-    for (former, new, is_renamed) in [
-        ("pay[a/b]/KeyError@shop.py:12", "pay[a/b]/keyerror", true),
-        ("pay/KeyError@shop.py:12/after-recovery", "pay/keyerror/after-recovery", true),
-        ("pay/KeyError@shop.py:12", "pay/keyerror/after-recovery", false),
-        ("pay/cash/KeyError@shop.py:12", "pay/keyerror", false),
-        ("ship/KeyError@shop.py:12", "pay/keyerror", false),
-        ("pay/typeerror", "pay/keyerror", false),
-    ] {
-        let results = whole(vec![with_failed_tests(&[new])], &[(&full(former), 10)]);
-        let summary = Summary::of(&results, Vec::new());
-        let text = summary.text();
-        let step = format!("from  [{:?}]\n    to    [{:?}]", full(former), full(new));
-        assert_eq!((summary.exit_code, text.contains(&step)), (1, is_renamed), "{text}");
-        assert_eq!(text.contains("not seen again"), !is_renamed, "{text}");
-    }
 }
 
 #[cfg(feature = "queue")]

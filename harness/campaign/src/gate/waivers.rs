@@ -11,7 +11,7 @@ use labrys_checker::invariants::{COMMANDS_DECIDED, COMMANDS_PASS};
 use labrys_checker::violation::ViolationId;
 use labrys_config::ConfigError;
 use labrys_config::files::{parse_toml, read_input};
-use labrys_run::recorded::result::{ANOTHER_ATTEMPT, SWEEP};
+use labrys_recorded::result::{ANOTHER_ATTEMPT, SWEEP};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use toml::value::{Date, Datetime};
@@ -78,22 +78,6 @@ pub fn covering<'a>(
     }
     let entry = |violation: &ViolationId| waivers.get_key_value(&signature(campaign, violation));
     entry(violation).or_else(|| entry(&ViolationId::of_checker(violation.consistency_checker()?)))
-}
-
-/// Returns the waiver that names the failed test of this `signature` in the former way, which ended
-/// with `KIND@PLACE`. The place is no longer known, so only the user can say that it is the same
-/// bug.
-pub fn formerly_named<'a>(waivers: &'a Waivers, signature: &str) -> Option<&'a str> {
-    const LATE: &str = "/after-recovery";
-    let (test, _) = signature.trim_end_matches(LATE).rsplit_once('/')?;
-    let prefix = format!("{test}/");
-    let keys = waivers.range(prefix.clone()..).map(|(key, _)| key.as_str());
-    keys.take_while(|key| key.starts_with(&prefix)).find(|key| {
-        let error = key[prefix.len()..].trim_end_matches(LATE);
-        error.contains('@')
-            && !error.contains('/')
-            && key.ends_with(LATE) == signature.ends_with(LATE)
-    })
 }
 
 /// Returns whether a violation, or an unknown check, is specific enough for a waiver. A bare exit

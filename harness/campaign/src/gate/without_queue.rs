@@ -4,7 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::bail;
-use labrys_run::recorded::result::RunResult;
+use labrys_recorded::result::RunResult;
 
 use super::{QueuedResults, QueuedRun};
 

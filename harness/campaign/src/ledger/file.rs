@@ -11,16 +11,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use labrys_config::TestOptions;
 use labrys_config::error::usage;
 use labrys_faults::lines::{render, whole_bytes};
-use labrys_run::recorded::result::RunResult;
+use labrys_recorded::result::RunResult;
 use labrys_run::runner::configure;
 use labrys_seed::Seed;
+use labrys_stored::migrations::campaign::{EARLIER_PREFIXES, with_earlier_prefix};
 use labrys_stored::{FIRST_VERSION, Format};
 use serde::{Deserialize, Serialize};
 
-use super::Subject;
 use super::salvage::Attempt;
+use super::{FIRST_WITH_DEFAULT_RUNS, Subject};
 
 #[derive(Clone, Debug, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "kebab-case")]
@@ -72,11 +74,20 @@ pub(super) struct LedgerFile {
 }
 
 impl LedgerFile {
-    pub fn open(out: &Path, subject: &Subject<'_>) -> Result<(LedgerFile, Vec<Entry>)> {
-        let prefix = format!(".{}.", subject.name);
-        let path = out.join(format!("{prefix}{:08x}.jsonl", checksum(subject)?));
+    /// Opens the file of `subject`. If an earlier version has begun it, `subject` gets the
+    /// campaigns with which it began.
+    pub fn open(out: &Path, subject: &mut Subject<'_>) -> Result<(LedgerFile, Vec<Entry>)> {
+        let mut path = path_of(out, subject, subject.campaigns.values().map(TestOptions::to_toml))?;
         if subject.resume && !path.exists() {
-            refuse_other_series(out, &prefix)?;
+            if let Some(earlier) = begun_earlier(out, subject)? {
+                path = earlier;
+                subject.campaigns.clone_from(&subject.earlier_campaigns);
+                for options in subject.campaigns.values_mut() {
+                    options.swarm.get_or_insert(false);
+                }
+            } else {
+                refuse_other_series(out, &format!(".{}.", subject.name))?;
+            }
         }
         let named = || path.display().to_string();
         ensure!(
@@ -202,11 +213,31 @@ fn is_finished(file: &Path) -> Result<bool> {
     }
 }
 
-fn checksum(subject: &Subject<'_>) -> Result<u32> {
+/// Returns the file in which an earlier version has begun `subject`, if there is one.
+fn begun_earlier(out: &Path, subject: &Subject<'_>) -> Result<Option<PathBuf>> {
+    let texts = || subject.earlier_campaigns.values().map(TestOptions::to_toml);
+    let mut paths = vec![path_of(out, subject, texts())?];
+    for prefix in EARLIER_PREFIXES {
+        paths.push(path_of(out, subject, texts().map(|text| with_earlier_prefix(&text, prefix)))?);
+    }
+    let is_earlier = |path: &PathBuf| {
+        let content = labrys_stored::read(path).unwrap_or_default();
+        let first_line = content.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        Format::Progress.check(first_line).is_ok_and(|version| version < FIRST_WITH_DEFAULT_RUNS)
+    };
+    Ok(paths.into_iter().find(is_earlier))
+}
+
+/// Returns the path of the file of `subject`, whose campaigns are written as these `texts`.
+fn path_of(
+    out: &Path,
+    subject: &Subject<'_>,
+    texts: impl Iterator<Item = String>,
+) -> Result<PathBuf> {
     let mut sum = crc32c::crc32c(subject.selection.as_bytes());
-    for options in subject.campaigns.values() {
+    for (options, text) in subject.campaigns.values().zip(texts) {
         let (config, system) = configure(options, Seed(0))?;
-        sum = crc32c::crc32c_append(sum, (options.to_toml() + &system.text).as_bytes());
+        sum = crc32c::crc32c_append(sum, (text + &system.text).as_bytes());
         for file in system.files_under_test(&config) {
             let mut reader = crc32c::Crc32cReader::new_with_seed(
                 File::open(&file).with_context(|| file.display().to_string())?,
@@ -217,5 +248,5 @@ fn checksum(subject: &Subject<'_>) -> Result<u32> {
             sum = reader.crc32c();
         }
     }
-    Ok(sum)
+    Ok(out.join(format!(".{}.{sum:08x}.jsonl", subject.name)))
 }

@@ -24,8 +24,8 @@ use labrys_config::files::{from_here, write_file};
 use labrys_config::inventory::{Obstacle, Unavailable};
 use labrys_config::output::{self, Content};
 use labrys_config::{TestOptions, interrupt};
-use labrys_run::recorded::result::RunResult;
-use labrys_run::recorded::runs::REPLACED;
+use labrys_recorded::result::RunResult;
+use labrys_recorded::runs::REPLACED;
 use labrys_run::runner::{Message, RunRequest};
 use labrys_sort::SharedSort as _;
 use labrys_testbed::process::{free_mib, lock, wait_for};
@@ -33,7 +33,7 @@ use labrys_testbed::process::{free_mib, lock, wait_for};
 use self::file::{Entry, LedgerFile};
 use self::retention::Retention;
 use self::salvage::Attempt;
-use crate::Tester;
+use crate::{Caller, Tester};
 
 /// How long a series without a budget waits for a lost machine: long enough for a server to reboot.
 const WAIT_WITHOUT_BUDGET: Duration = Duration::from_secs(600);
@@ -48,6 +48,9 @@ const MAX_LOSSES_PER_SEED: usize = 5;
 /// Free local disk space that is required to start a remote run. A history takes a few megabytes.
 const MIN_FREE_MIB: u64 = 16;
 
+/// The first version of progress files in which a campaign that names no faults is randomized.
+const FIRST_WITH_DEFAULT_RUNS: u32 = 4;
+
 /// Identifies the series or gate that a [`Ledger`] records.
 pub struct Subject<'a> {
     /// The directory of its runs.
@@ -56,6 +59,9 @@ pub struct Subject<'a> {
     pub name: &'a str,
     /// The valid options of each campaign, by the name of its runs.
     pub campaigns: BTreeMap<String, TestOptions>,
+    /// The same, as versions before 4 of the progress file had them. Those randomized no
+    /// campaign by default, and what one of them has begun is resumed as it began.
+    pub earlier_campaigns: BTreeMap<String, TestOptions>,
     /// Any other settings that select the runs, as text. Resuming requires the same text and the
     /// same campaigns.
     pub selection: String,
@@ -110,11 +116,11 @@ impl Ledger {
     ///
     /// # Errors
     /// A usage error if the series to resume had other options or files.
-    pub fn open(subject: Subject<'_>, log: fn(&str)) -> Result<Ledger> {
+    pub fn open(mut subject: Subject<'_>, log: fn(&str)) -> Result<Ledger> {
         let out =
             output::create(subject.out, Content::Tests).and_then(|()| subject.out.canonicalize());
         let out = out.with_context(|| subject.out.display().to_string())?;
-        let (file, mut entries) = LedgerFile::open(&out, &subject)?;
+        let (file, mut entries) = LedgerFile::open(&out, &mut subject)?;
         let state = State {
             file,
             results: BTreeMap::new(),
@@ -205,6 +211,11 @@ impl Ledger {
         }
     }
 
+    /// Returns the options of a campaign. After a resume, they are those with which it began.
+    pub fn options(&self, campaign: &str) -> &TestOptions {
+        &self.campaigns[campaign]
+    }
+
     /// Returns the time spent so far, including that before a resume.
     pub fn spent(&self) -> Duration {
         self.spent_before.saturating_add(self.opened.elapsed())
@@ -275,7 +286,13 @@ impl Ledger {
     }
 
     /// Returns the recorded result of a run if there is one, and otherwise performs the run.
-    pub(crate) fn perform(&self, tester: &Tester, request: &RunRequest, seed: u64) -> RunResult {
+    pub(crate) fn perform(
+        &self,
+        tester: &Tester,
+        request: &RunRequest,
+        seed: u64,
+        caller: Caller<'_>,
+    ) -> RunResult {
         let campaign = request
             .options
             .name
@@ -298,7 +315,7 @@ impl Ledger {
             {
                 return result.clone();
             }
-            let (result, attempt) = self.attempt(tester, request, campaign, seed);
+            let (result, attempt) = self.attempt(tester, request, campaign, seed, caller);
             let has_begun = attempt.as_ref().is_some_and(Attempt::has_history);
             if has_begun {
                 losses += 1;
@@ -359,6 +376,7 @@ impl Ledger {
         request: &RunRequest,
         campaign: &str,
         seed: u64,
+        caller: Caller<'_>,
     ) -> (RunResult, Option<Attempt>) {
         if self.is_disk_full(campaign) {
             let message = format!(
@@ -374,9 +392,9 @@ impl Ledger {
             );
         }
         let began = Mutex::new(None);
-        let mut result = tester.run(request, &|message| {
+        let listener = |message| {
             let Message::Began(_, directory) = message else {
-                return tester.log_new_warning(request, message);
+                return (caller.listener)(message);
             };
             let attempt = Attempt {
                 campaign: campaign.to_owned(),
@@ -387,7 +405,8 @@ impl Ledger {
             };
             self.warn(lock(&self.state).file.append(&Entry::Began(attempt.clone())));
             *lock(&began) = Some(attempt);
-        });
+        };
+        let mut result = tester.run_for(request, Caller { listener: &listener, ..caller });
         let attempt = lock(&began).take();
         if result.error.is_some() && !result.is_usage_error {
             if self.is_disk_full(campaign) {

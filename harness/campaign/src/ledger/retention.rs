@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 use labrys_checker::verdict::Validity;
 use labrys_checker::violation::Violation;
 use labrys_config::run_directory::RunDirectory;
-use labrys_run::recorded::runs::{self, SUMMARY};
+use labrys_recorded::runs::{self, SUMMARY};
 use labrys_sort::InsertAll as _;
 use labrys_testbed::remove_data;
 use walkdir::WalkDir;
@@ -178,7 +178,14 @@ fn disk_bytes(directory: &Path) -> u64 {
 
 /// Deletes the large files of a run, but none that the user has added.
 fn trim(run: &RunDirectory) -> Result<()> {
-    let kept = [run.path().join(SUMMARY), run.spec(), run.schedule(), run.suite(), run.recording()];
+    let kept = [
+        run.path().join(SUMMARY),
+        run.writer(),
+        run.spec(),
+        run.schedule(),
+        run.suite(),
+        run.recording(),
+    ];
     for part in [run.history(), run.nodes(), run.logs(), run.report(), run.internal()]
         .iter()
         .filter(|part| part.exists())

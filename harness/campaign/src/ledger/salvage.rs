@@ -13,19 +13,19 @@ use labrys_checker::observer::{Observation, observations};
 use labrys_checker::verdict::Validity;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{TestConfig, TestOptions};
+use labrys_recorded::result::RunResult;
+use labrys_recorded::runs::RecordedRun;
 use labrys_run::heal::Leftovers;
 use labrys_run::machines::local_files;
 use labrys_run::phases::{Recorded, check_later};
-use labrys_run::recorded::result::RunResult;
-use labrys_run::recorded::runs::RecordedRun;
 use labrys_run::runner::configure;
 use labrys_seed::Seed;
 use labrys_testbed::agent::VANISHED;
 use labrys_testbed::{Healing, LocalHost, heal_machines, lifecycle};
 use serde::{Deserialize, Serialize};
 
-use crate::fix::doubt_fix_if_preempted;
-use crate::tester::doubt_later_points;
+use crate::follow_up::fix::doubt_fix_if_preempted;
+use crate::follow_up::sweep::doubt_later_points;
 
 /// A run that has created its directory.
 #[derive(Clone, Debug, Serialize, Deserialize, schemars::JsonSchema)]
@@ -47,10 +47,15 @@ impl Attempt {
     }
 
     /// Returns whether checking the history gives the seed's result. It does not for a sweep, whose
-    /// first run only lists the points.
+    /// first run only lists the points, nor for the check of a fix whose replay has passed.
     pub fn has_result(&self) -> bool {
-        self.has_history()
-            && RunDirectory::open(&self.directory).is_ok_and(|run| !run.messages()[0].exists())
+        let Ok(run) = RunDirectory::open(&self.directory) else { return false };
+        if !run.has_history() || run.messages()[0].exists() {
+            return false;
+        }
+        let is_invalid =
+            || run.read_verdict().is_ok_and(|verdict| verdict.validity == Validity::Invalid);
+        !run.follow_up().exists() || (!run.has_first_run() && is_invalid())
     }
 
     /// Returns whether the run has reached its end with all its machines.
@@ -116,9 +121,9 @@ impl Attempt {
         let run = RunDirectory::open(&self.directory)?;
         run.mask_secrets(run.path())?;
         let verdict = run.read_verdict().or_else(|_| {
-            let checked = check_later(&config, &system, &run, Recorded::default());
+            let checked = check_later(&config, &system, &run.first_run(), Recorded::default());
             checked
-                .map(|outcome| outcome.verdict)
+                .and_then(|outcome| run.verdict_of_whole(outcome.verdict))
                 .or_else(|error| run.read_verdict().or(Err(error)))
         });
         let verdict = verdict.with_context(|| format!("checking {}", self.directory.display()))?;
@@ -239,6 +244,7 @@ mod tests {
             out: out.path(),
             name: "a",
             campaigns: [("a".to_owned(), TestOptions::default())].into(),
+            earlier_campaigns: Default::default(),
             selection: String::new(),
             seed: 1,
             budget: None,

@@ -10,17 +10,19 @@ pub mod terminal;
 
 use anyhow::{Result, anyhow};
 use labrys_checker::verdict::Validity;
+use labrys_config::date;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::shard::Shard;
+use labrys_recorded::result::RunResult;
 use labrys_run::control::check_version;
-use labrys_run::recorded::result::RunResult;
 use labrys_run::runner::RunRequest;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 pub use self::options::Switches;
 pub use self::outcome::TestOutcome;
-use crate::{Seeds, Series, Tester, random_seed};
+use crate::follow_up::Announce;
+use crate::{Seeds, Series, SeriesObserver, Tester, random_seed};
 
 /// What a library asks for.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -53,7 +55,12 @@ pub struct TestRequest {
 ///
 /// # Errors
 /// The request is not valid.
-pub fn run(tester: &Tester, request: &TestRequest, switches: &Switches) -> Result<TestOutcome> {
+pub fn run(
+    tester: &Tester,
+    request: &TestRequest,
+    switches: &Switches,
+    announce: Announce<'_>,
+) -> Result<TestOutcome> {
     check_version(request.protocol).map_err(|problem| anyhow!(problem))?;
     let mut options = options::of(request, switches)?;
     // The simulator takes the same seeds each time, so that a commit gets the same result.
@@ -61,14 +68,16 @@ pub fn run(tester: &Tester, request: &TestRequest, switches: &Switches) -> Resul
     let first = switches.seed.or(options.seed.map(|seed| seed.0)).unwrap_or_else(fresh_seed);
     let seeds = Seeds::consecutive(first, Some(switches.seeds), Shard::default())?;
     let (config, _) = RunRequest::new(options.clone()).with_seed(first).configure()?;
-    if switches.is_simulated {
-        // All seeds get the same date, even around midnight.
-        options.date = Some(config.date);
+    let mut switches = switches.clone();
+    if switches.is_simulated && config.date == date::tomorrow() {
+        // All seeds, and the command that repeats the test, get the same date even after midnight.
+        options.date = Some(config.date.clone());
+        switches.date = Some(config.date);
     }
-    let switches = Switches { date: options.date.clone(), ..switches.clone() };
     let run_request = RunRequest::new(options);
     let series = Series { keep_going: false, ..Series::of(seeds) };
-    let mut runs = tester.run_series(&run_request, &series, |_| ());
+    let observer = SeriesObserver { announce, ..SeriesObserver::default() };
+    let mut runs = tester.run_series(&run_request, &series, &observer);
     let validity = crate::validity_of(&runs);
     let deciding = runs.iter().position(|run| run.is(Validity::Invalid));
     let deciding = deciding.or_else(|| runs.iter().position(|run| !run.is(Validity::Valid)));

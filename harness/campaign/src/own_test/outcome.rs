@@ -4,9 +4,9 @@ use std::path::Path;
 
 use labrys_checker::verdict::Validity;
 use labrys_config::run_directory::RunDirectory;
+use labrys_recorded::result::RunResult;
+use labrys_recorded::runs::read_optional;
 use labrys_run::control::protocol::Finish;
-use labrys_run::recorded::result::RunResult;
-use labrys_run::recorded::runs::read_optional;
 use labrys_sanitize::shell;
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -11,9 +11,9 @@ use labrys_config::run_directory::RunDirectory;
 use labrys_config::verdict::check_run;
 use labrys_history::{History, ReadError, ReadOptions, read_history};
 use labrys_import::memory::memory_budget_bytes;
+use labrys_recorded::runs;
 use labrys_reports::Inputs;
 use labrys_reports::runs::{self as render, Links};
-use labrys_run::recorded::runs;
 use labrys_testbed::process::lock;
 
 use super::Root;
@@ -91,7 +91,7 @@ fn render_live(directory: &RunDirectory) -> anyhow::Result<String> {
     let started = Instant::now();
     let clock = || started.elapsed();
     let budget = Budget::unlimited().with_time_limit(&clock, CHECK_TIME_LIMIT);
-    let verdict = if directory.verdict().exists() {
+    let verdict = if directory.has_verdict() {
         directory.read_verdict()?
     } else if is_path(config.checked_by()) {
         // The model is a program, and one that a run directory merely names must never be executed.

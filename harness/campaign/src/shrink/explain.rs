@@ -9,13 +9,14 @@ use labrys_checker::violation::{Violation, ViolationId};
 use labrys_config::TestConfig;
 use labrys_config::files::write_file;
 use labrys_config::run_directory::RunDirectory;
+use labrys_recorded::runs;
 use labrys_reports::cause::{Cause, Suspect};
 use labrys_run::parallel::{in_parallel, job_count};
-use labrys_run::recorded::runs;
 use labrys_run::runner::{Continuation, Experiment};
 
+use super::executor::{detected_ns, take_outcome};
 use super::fault_lists::{explicit, schedule};
-use super::shrinker::{STEP_SHARE, detected_ns};
+use super::shrinker::STEP_SHARE;
 use super::{Limits, Reproduced, Shrinker, Size, cause};
 
 /// The cause of a violation, and the simulated run to which it refers.
@@ -41,14 +42,17 @@ impl Shrinker<'_> {
     ) -> anyhow::Result<Explained> {
         let config = start.config.clone();
         let violation = start.failed.violation.clone();
-        let log = self.tester.log;
+        let log = self.executor.tester.log;
         let original = original.map(RunDirectory::open).transpose()?;
         let run = match &original {
             Some(original) if start.is_original => original.clone(),
             Some(_) | None => {
-                let experiment =
-                    Experiment { story: Some(violation.id.clone()), ..Experiment::default() };
-                let run = keep(&self.start(&config, Some(&experiment))?, kept, &config)?;
+                let run = self.executor.experiment(
+                    &config,
+                    Experiment::default(),
+                    Some(&violation.id),
+                )?;
+                let run = keep(&run, kept, &config)?;
                 self.tell_story(&run, &violation);
                 run
             }
@@ -67,11 +71,11 @@ impl Shrinker<'_> {
         let tell = |fault: &Suspect| log(&fault.to_string());
         let perform = |batch: &[Continuation]| self.continued(&config, &violation.id, &pins, batch);
         cause::screen(&mut cause.faults, &ids, &perform, &tell);
-        self.allow(STEP_SHARE);
+        self.executor.allow(STEP_SHARE);
         let perform = |batch: &[Continuation]| self.continued(&config, &violation.id, &pins, batch);
         cause::confirm(&mut cause.faults, &ids, &perform, &tell);
 
-        self.allow(STEP_SHARE);
+        self.executor.allow(STEP_SHARE);
         let is_suspect = |id| {
             cause
                 .faults
@@ -85,7 +89,7 @@ impl Shrinker<'_> {
             log(&format!("  {assumption}"));
         }
 
-        self.allow(STEP_SHARE);
+        self.executor.allow(STEP_SHARE);
         log("Moment");
         cause::find_moment(&mut cause, &|batch| self.continued(&config, &violation.id, &[], batch));
         log(&format!("  {}", cause.describe_moment()));
@@ -125,19 +129,23 @@ impl Shrinker<'_> {
         batch: &[Continuation],
     ) -> Vec<Option<bool>> {
         in_parallel(batch.iter(), job_count(None, batch.len() as u64), |continuation| {
-            if !self.may_start() {
+            if !self.executor.may_start() {
                 return None;
             }
             let mut continuation = continuation.clone();
             continuation.kept.extend(pins);
             let experiment =
                 Experiment { continuation: Some(continuation), ..Experiment::default() };
-            let outcome = self.outcome(config, Some(&experiment));
-            if self.is_stopped() {
+            let outcome = self
+                .executor
+                .experiment(config, experiment, None)
+                .and_then(|run| take_outcome(config, &run));
+            if self.executor.is_stopped() {
                 return None;
             }
-            let (_, violations) =
-                outcome.inspect_err(|error| self.tester.warn(&format!("{error:#}"))).ok()?;
+            let (_, violations) = outcome
+                .inspect_err(|error| self.executor.tester.warn(&format!("{error:#}")))
+                .ok()?;
             Some(violations.iter().any(|failed| failed.violation.id.is_alike(violation)))
         })
     }

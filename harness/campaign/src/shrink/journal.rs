@@ -1,4 +1,4 @@
-//! [`Journal`]: the outcomes of the trials of a search, from which it can be resumed.
+//! [`Journal`]: the outcomes of the attempts of a search, from which it can be resumed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -26,12 +26,12 @@ pub struct Entry {
 
 impl Entry {
     pub fn new(config: String, violations: Vec<Failed>) -> Entry {
-        Entry { config, violations, schema: Format::Trials.version() }
+        Entry { config, violations, schema: Format::Attempts.version() }
     }
 }
 
 /// Returns the schema of a line of the journal.
-pub fn trials_schema() -> schemars::Schema {
+pub fn journal_schema() -> schemars::Schema {
     schemars::schema_for!(Entry)
 }
 
@@ -60,7 +60,7 @@ impl Journal {
         let text = labrys_stored::read(path).with_context(named).map_err(usage)?;
         let mut journal = Journal { file, recorded: BTreeMap::new() };
         for line in text.split(|byte| *byte == b'\n') {
-            match Format::Trials.read(line) {
+            match Format::Attempts.read(line) {
                 Ok(entry) => journal.keep(entry),
                 // A crash may have cut it short. Its run is executed again.
                 Err(Error::Malformed(_)) => {}
@@ -97,7 +97,7 @@ mod tests {
 
     #[labrys_prerequisites::capped(64)]
     #[test]
-    fn a_journal_of_trials_has_a_version_and_a_limit() {
+    fn a_journal_of_attempts_has_a_version_and_a_limit() {
         let directory = tempfile::tempdir().unwrap();
         let path = &directory.path().join("trials.jsonl");
         let without_version = r#"{"config":"a","violations":[]}"#;

@@ -10,16 +10,20 @@
 //! only if it still has the same violation.
 //!
 //! A candidate that still has the bug may pass a run by chance, so each candidate is run several
-//! times. The [`Search`] reaches the testbed only through the trait [`Trials`], which [`Shrinker`]
-//! implements.
+//! times. The [`Search`] reaches the testbed only through the trait [`Attempts`], which [`Shrinker`]
+//! implements. That has three parts: `reproducer` finds a run to start from, `executor` performs
+//! runs within the budget, and `wanted` says which violation counts.
 
 mod cause;
 mod excerpts;
+mod executor;
 mod explain;
 mod fault_lists;
 mod journal;
 mod reductions;
+mod reproducer;
 mod shrinker;
+mod wanted;
 
 use std::time::Duration;
 
@@ -31,10 +35,11 @@ use labrys_reports::cause::Rate;
 use labrys_seed::Seed;
 use serde::{Deserialize, Serialize};
 
-pub use self::journal::trials_schema;
+pub use self::journal::journal_schema;
 pub use explain::Explained;
 pub(crate) use fault_lists::with_faults_of;
-pub use shrinker::{Reproduced, Shrinker};
+pub use reproducer::Reproduced;
+pub use shrinker::Shrinker;
 
 /// Clients need about this long to warm up before the first fault.
 const LEAD_MS: u64 = 1_000;
@@ -200,7 +205,7 @@ pub struct Failed {
 }
 
 /// The result of one run of a candidate.
-pub enum Trial {
+pub enum AttemptOutcome {
     /// The run failed in the same way as the original. Holds the configuration that ran, whose seed
     /// may differ from the candidate's.
     Failed(Box<TestConfig>, Failed),
@@ -214,9 +219,9 @@ pub enum Trial {
 pub struct OutOfRuns;
 
 /// Runs candidates on a testbed.
-pub trait Trials {
+pub trait Attempts {
     /// Runs `candidate`. `attempt` counts its earlier runs.
-    fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<Trial, OutOfRuns>;
+    fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<AttemptOutcome, OutOfRuns>;
 
     /// Returns whether a run takes milliseconds and needs no time to warm up. The search then tries
     /// many more times and durations.
@@ -242,7 +247,7 @@ pub struct Search<'a> {
     /// Number of times that a candidate must fail, within `limits.seeds` runs, to be accepted.
     pub required_violations: u64,
     /// Runs the candidates.
-    pub trials: &'a mut dyn Trials,
+    pub attempts: &'a mut dyn Attempts,
     /// Called on each improvement, with the number of runs so far.
     pub report: &'a mut dyn FnMut(&Size, u64),
 }
@@ -259,13 +264,13 @@ impl Search<'_> {
             if self.runs >= self.limits.runs {
                 return Err(OutOfRuns);
             }
-            let trial = self.trials.run(&candidate, attempt)?;
+            let outcome = self.attempts.run(&candidate, attempt)?;
             self.runs += 1;
-            match trial {
-                Trial::Rejected => break,
-                Trial::Passed => {}
-                Trial::Failed(..) if missing > 1 => missing -= 1,
-                Trial::Failed(config, failed) => {
+            match outcome {
+                AttemptOutcome::Rejected => break,
+                AttemptOutcome::Passed => {}
+                AttemptOutcome::Failed(..) if missing > 1 => missing -= 1,
+                AttemptOutcome::Failed(config, failed) => {
                     (self.best, self.failed) = (*config, failed);
                     (self.report)(&self.failed.size, self.runs);
                     return Ok(true);
@@ -305,15 +310,19 @@ mod tests {
         }
     }
 
-    impl Trials for Flaky {
-        fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<Trial, OutOfRuns> {
+    impl Attempts for Flaky {
+        fn run(
+            &mut self,
+            candidate: &TestConfig,
+            attempt: u64,
+        ) -> Result<AttemptOutcome, OutOfRuns> {
             let has_cause = candidate.faults.0.iter().any(|fault| fault.duration_ms == 777);
             let fails =
                 if has_cause { (attempt + 1).is_multiple_of(self.period) } else { attempt == 0 };
             Ok(if fails {
-                Trial::Failed(Box::new(candidate.clone()), failed(candidate))
+                AttemptOutcome::Failed(Box::new(candidate.clone()), failed(candidate))
             } else {
-                Trial::Passed
+                AttemptOutcome::Passed
             })
         }
     }
@@ -321,13 +330,13 @@ mod tests {
     /// A fake testbed, on which a run fails if its fault is one of these.
     struct FailsWith<'a>(&'a [Fault]);
 
-    impl Trials for FailsWith<'_> {
-        fn run(&mut self, candidate: &TestConfig, _: u64) -> Result<Trial, OutOfRuns> {
+    impl Attempts for FailsWith<'_> {
+        fn run(&mut self, candidate: &TestConfig, _: u64) -> Result<AttemptOutcome, OutOfRuns> {
             let fails = self.0.contains(&candidate.faults.0[0].fault);
             Ok(if fails {
-                Trial::Failed(Box::new(candidate.clone()), failed(candidate))
+                AttemptOutcome::Failed(Box::new(candidate.clone()), failed(candidate))
             } else {
-                Trial::Passed
+                AttemptOutcome::Passed
             })
         }
     }
@@ -353,7 +362,7 @@ mod tests {
                 runs: 0,
                 limits: Limits::default(),
                 required_violations: 1,
-                trials: &mut FailsWith(&forms[..=mildest]),
+                attempts: &mut FailsWith(&forms[..=mildest]),
                 report: &mut |_, _| (),
             };
             assert!(
@@ -381,7 +390,7 @@ mod tests {
             runs: 0,
             limits: Limits { runs: 10_000, seeds: 6 },
             required_violations: 2,
-            trials: &mut Flaky { period: 3 },
+            attempts: &mut Flaky { period: 3 },
             report: &mut |_, _| (),
         };
         assert!(search.reduce().is_ok());

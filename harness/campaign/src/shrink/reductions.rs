@@ -85,7 +85,7 @@ impl<'a> Search<'a> {
     fn end_earlier(&mut self) -> Tried {
         let limit_ms = time_limit_ms(&self.best);
         let seen_ms = rounded_up(self.failed.last_ms);
-        let ends = if self.trials.are_instant() {
+        let ends = if self.attempts.are_instant() {
             vec![limit_ms / 8, limit_ms / 4, limit_ms / 2, limit_ms * 3 / 4, seen_ms]
         } else {
             // Try many end times only if runs are cheap. A violation may show only in the final
@@ -102,7 +102,7 @@ impl<'a> Search<'a> {
     fn begin_earlier(&mut self) -> Tried {
         let best = self.best.clone();
         let first_ms = best.faults.0.iter().map(|fault| fault.at_ms).min().unwrap_or(0);
-        let starts = if self.trials.are_instant() {
+        let starts = if self.attempts.are_instant() {
             vec![100, first_ms / 4, first_ms / 2, first_ms * 3 / 4]
         } else {
             vec![LEAD_MS, (first_ms / 2).max(2 * LEAD_MS)]
@@ -137,7 +137,7 @@ impl<'a> Search<'a> {
     }
 
     fn shorten_faults(&mut self) -> Tried {
-        let shortest_ms = if self.trials.are_instant() { 0 } else { LEAD_MS / 2 };
+        let shortest_ms = if self.attempts.are_instant() { 0 } else { LEAD_MS / 2 };
         self.change_faults(|fault| {
             let lengths = [fault.duration_ms / 8, fault.duration_ms / 2].map(rounded_up);
             let shorter =

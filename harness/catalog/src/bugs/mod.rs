@@ -83,7 +83,7 @@ impl Bug {
             }
             _ => self.system.clone(),
         };
-        TestOptions { system: Some(system), ..options }
+        TestOptions { system: Some(system), swarm: options.swarm.or(Some(false)), ..options }
     }
 
     fn parse(path: &Path, text: &str) -> Result<Bug, ConfigError> {

@@ -2,6 +2,7 @@
 
 mod needs;
 mod program;
+mod sweep;
 mod upload;
 
 use std::path::{Path, PathBuf};

@@ -39,7 +39,7 @@ impl TestConfig {
     /// Returns the options that cannot be omitted without changing the run.
     fn essential_options(&self, resolve: Resolve) -> toml::Table {
         let mut options: toml::Table = self.to_toml().parse().unwrap_or_default();
-        // Always keep a date that is set, because its default changes every day.
+        // Always keep a date that is set, because its default depends on the seed.
         let names: Vec<String> = options
             .keys()
             .filter(|name| *name != "date" || self.date.is_empty())

@@ -18,16 +18,6 @@ const MIN_DURATION: Duration = Duration::from_millis(1);
 pub(super) const MAX_TOML_SEED: u64 = i64::MAX as u64;
 
 impl TestConfig {
-    /// Returns the time at which a simulated run starts, if it is set.
-    pub fn date(&self) -> Option<std::time::SystemTime> {
-        // Clocks are 64-bit counts of nanoseconds. Leave room for faults to move them in both
-        // directions.
-        let after = |years: u64| std::time::UNIX_EPOCH + Duration::from_secs(years * 31_556_952);
-        humantime::parse_rfc3339(&self.date)
-            .ok()
-            .filter(|date| (after(1)..after(230)).contains(date))
-    }
-
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
         labrys_sanitize::fs::check_name(&self.name)
             .map_err(|problem| invalid("--name", problem))?;
@@ -45,10 +35,11 @@ impl TestConfig {
             ),
         )?;
         check(
-            self.date.is_empty() || self.date().is_some(),
+            ["", super::date::TOMORROW].contains(&&*self.date) || self.date().is_some(),
             "date",
             format!(
-                "`{}` is not a time between 1971 and 2200, such as 2027-01-01T00:00:00Z",
+                "`{}` is neither `tomorrow` nor a time between 1971 and 2200, such as \
+                 2027-01-01T00:00:00Z",
                 self.date
             ),
         )?;

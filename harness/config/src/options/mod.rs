@@ -11,6 +11,7 @@ mod campaign;
 mod checks;
 mod commands;
 mod concurrency;
+pub mod date;
 mod disk;
 mod faults;
 mod own_faults;
@@ -315,8 +316,9 @@ options! {
     [value_name = "U64"] seed: Seed = Seed(0);
     /// What the clocks of a simulated run show at its start, such as 2027-01-01T00:00:00Z
     ///
-    /// Defaults to the next midnight in UTC, so that a certificate which is valid today works. A
-    /// run's test.toml records it
+    /// Defaults to 2027-01-01T00:00:00Z, so that a seed gives the same run on any day. A gate's
+    /// seed that is a day, such as 20261121, gives the end of that day. `tomorrow` is the next
+    /// midnight in UTC, when a certificate that was made outside the run is valid
     @skip date: String = String::new();
     /// Mean time that the simulator adds to each message between two nodes while the clients run.
     /// It is randomized with `swarm`
@@ -708,9 +710,6 @@ fn closest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
 /// If `error` points at an unknown top-level key of a campaign file, returns a message with the
 /// closest option. Serde's own message would list every option.
 fn unknown_key(text: &str, error: &toml::de::Error) -> Option<String> {
-    if let Some(step) = crate::files::renamed_key(text, error) {
-        return Some(step);
-    }
     let span = error.span()?;
     let key = text.get(span.clone())?;
     let defaults = toml::Table::try_from(TestConfig::defaults()).ok()?;

@@ -1,10 +1,12 @@
 //! The options `sweep` and `finally`.
 
-use labrys_faults::types::SweepPoint;
+use std::time::Duration;
+
+use labrys_faults::types::{Fault, MessageAction, Scheduled, SweepAction, SweepPoint, Target};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{ConfigError, NO_SYSTEM, TestConfig, TestOptions, check};
+use super::{ConfigError, NO_SYSTEM, TestConfig, TestOptions, check, milliseconds};
 
 /// Where a command meets its faults, one in each execution.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -41,13 +43,61 @@ impl Sweep {
 }
 
 impl TestOptions {
-    /// Returns the options of the runs that follow the sweep of a series.
-    pub fn after_sweep(self) -> TestOptions {
+    /// Returns these options with faults that follow a schedule, as in the runs after a sweep.
+    pub fn with_scheduled_faults(self) -> TestOptions {
         TestOptions { sweep: Some(Sweep::OFF), ..self }
+    }
+
+    /// Returns these options without a command, and without those that only a command has.
+    pub fn without_command(self) -> TestOptions {
+        TestOptions { command: None, finally: None, sweep: None, ..self }
     }
 }
 
 impl TestConfig {
+    /// Returns whether the faults follow a schedule. Otherwise the run belongs to a sweep.
+    pub fn has_scheduled_faults(&self) -> bool {
+        self.sweep == Sweep::OFF
+    }
+
+    /// Returns this configuration with faults that follow a schedule.
+    pub fn with_scheduled_faults(self) -> TestConfig {
+        TestConfig { sweep: Sweep::OFF, ..self }
+    }
+
+    /// Returns the points at which the run has its faults, in order.
+    pub fn points(&self) -> &[SweepPoint] {
+        self.sweep.points()
+    }
+
+    /// Returns the fault for each of the [points](TestConfig::points). It has no start time, and
+    /// its duration counts from when it fires.
+    pub fn faults_at_points(&self) -> Vec<Scheduled> {
+        let numbered = (1..).zip(self.points());
+        numbered.map(|(id, point)| Scheduled { id, ..self.fault_at(point) }).collect()
+    }
+
+    fn fault_at(&self, point: &SweepPoint) -> Scheduled {
+        let (action, duration) = match point.action {
+            SweepAction::Cut => (MessageAction::Cut, Duration::ZERO),
+            SweepAction::Kill => (MessageAction::Kill, self.failover_time),
+            // By default 1.5 s: long enough for a worker that polls every second to run in between.
+            SweepAction::Delay => (MessageAction::Stall, self.failover_time.saturating_mul(3) / 2),
+            SweepAction::Stall => (MessageAction::Stall, self.stall_time()),
+        };
+        let target = Target::Named(vec![point.at.sender().to_owned()]);
+        let fault = Fault::Message { target, action, point: Some(point.at.clone()) };
+        Scheduled::at(0, milliseconds(duration), fault)
+    }
+
+    /// Returns how long a stall of a sweep lasts.
+    pub fn stall_time(&self) -> Duration {
+        // With a failover time of 1 s, 35 s outlasts the common timeout of 30 s. Without
+        // `--finally` the tests must pass despite the stall, and they seldom wait that long, so it
+        // only outlasts a timeout of 5 s.
+        self.failover_time.saturating_mul(if self.has_finally() { 35 } else { 6 })
+    }
+
     /// Returns whether `--finally` is set, so that tests may fail under faults.
     pub fn has_finally(&self) -> bool {
         !self.finally.is_empty()

@@ -24,7 +24,7 @@ pub use generator::{Action, PlannedFaults, Signals, SkippedFaults, operation, st
 pub(crate) use kept::kept_faults;
 pub use kept::{note_of_kept, pin};
 pub use link::{NemesisSetup, serve_nemesis};
-pub use planned::{announce, planned, stall_time, unplanned_faults, without_unplanned_faults};
+pub use planned::{announce, planned, unplanned_faults, without_unplanned_faults};
 pub(crate) use planned::{announce_for, possible_faults};
 pub(crate) use start::{TrialsOnCluster, start_nemesis, start_nemesis_of_check};
 pub(crate) use trial_log::TrialLog;

@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use labrys_catalog::description::Description;
 use labrys_checker::observer::{Observation, Planned, RequestedFaults};
-use labrys_config::{ConfigError, NO_WORKLOAD, Sweep, TestConfig, milliseconds, name_of};
+use labrys_config::{ConfigError, NO_WORKLOAD, TestConfig, milliseconds, name_of};
 use labrys_faults::plan::{FaultKind, LeftOut, Plan, PlanConfig, plan};
-use labrys_faults::types::{
-    Family, Fault, MessageAction, PointAction, Schedule, Scheduled, SweepAction, SweepPoint, Target,
-};
+use labrys_faults::types::{Family, Fault, PointAction, Schedule, Scheduled};
 use labrys_sort::InsertAll as _;
 
 use super::trial_log::TrialLog;
@@ -20,11 +18,8 @@ pub fn planned(config: &TestConfig) -> Result<Plan, ConfigError> {
     if !config.faults.0.is_empty() {
         return Ok(Plan { schedule: config.faults.clone().into(), ..Plan::default() });
     }
-    if let Sweep::Points(points) | Sweep::Screening { screening: points } = &config.sweep {
-        let faults = (1..)
-            .zip(points)
-            .map(|(id, point)| Scheduled { id, ..fault_at(point, config) })
-            .collect();
+    if !config.points().is_empty() {
+        let faults = config.faults_at_points();
         return Ok(Plan { schedule: Schedule { faults }, ..Plan::default() });
     }
     let mut plan = plan(config.seed, &plan_config(config)?);
@@ -39,32 +34,6 @@ pub(crate) fn possible_faults(config: &TestConfig, plan: &Plan) -> Result<Schedu
     let mut possible = plan.possible();
     possible.faults.extend(examples.map(|fault| Scheduled::at(0, 0, fault)));
     Ok(possible)
-}
-
-/// Returns how long a stall of a sweep lasts.
-pub fn stall_time(config: &TestConfig) -> Duration {
-    // With a failover time of 1 s, 35 s outlasts the common timeout of 30 s. Without `--finally`
-    // the tests must pass despite the stall, and they seldom wait that long, so it only outlasts a
-    // timeout of 5 s.
-    config.failover_time.saturating_mul(if config.has_finally() { 35 } else { 6 })
-}
-
-/// Returns the fault for a point of a sweep. It has no start time, and its duration counts from
-/// when it fires.
-fn fault_at(point: &SweepPoint, config: &TestConfig) -> Scheduled {
-    let (action, duration) = match point.action {
-        SweepAction::Cut => (MessageAction::Cut, Duration::ZERO),
-        SweepAction::Kill => (MessageAction::Kill, config.failover_time),
-        // By default 1.5 s: long enough for a worker that polls every second to run in between.
-        SweepAction::Delay => (MessageAction::Stall, config.failover_time.saturating_mul(3) / 2),
-        SweepAction::Stall => (MessageAction::Stall, stall_time(config)),
-    };
-    let target = Target::Named(vec![point.at.sender().to_owned()]);
-    Scheduled::at(
-        0,
-        milliseconds(duration),
-        Fault::Message { target, action, point: Some(point.at.clone()) },
-    )
 }
 
 /// Returns a warning for each requested fault kind that the plan does not contain.
@@ -135,7 +104,7 @@ fn intent(
         start_ms: milliseconds(start),
         client_nodes,
         faults: requested_faults(config, plan, &trials.faults())?,
-        are_random: config.faults.0.is_empty() && config.sweep.points().is_empty(),
+        are_random: config.faults.0.is_empty() && config.points().is_empty(),
         default_families: Vec::new(),
         trials: trials.coverage(),
     })
@@ -175,7 +144,7 @@ fn requested_faults(
         left_out: None,
     });
     let mut requested: Vec<RequestedFaults> = listed.collect();
-    for (id, point) in (1..).zip(config.sweep.points()) {
+    for (id, point) in (1..).zip(config.points()) {
         requested.push(RequestedFaults {
             name: format!("`{point}`"),
             ids: vec![id],

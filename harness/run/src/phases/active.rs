@@ -10,7 +10,7 @@ use labrys_checker::invariants::NO_CRASHES;
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::run_directory::RunDirectory;
-use labrys_config::{InboundCut, NO_WORKLOAD, Sweep, TestConfig, interrupt, milliseconds};
+use labrys_config::{InboundCut, NO_WORKLOAD, TestConfig, interrupt, milliseconds};
 use labrys_faults::plan::Plan;
 use labrys_faults::types::{Fault, Schedule, Target};
 use labrys_history::{Event, MonotonicClock, Recorder};
@@ -177,8 +177,8 @@ impl<'a> ActiveRun<'a> {
         let led = Arc::clone(cluster);
         let disks = Arc::clone(cluster);
         let ends_ms = milliseconds(config.time_limit);
-        // A sweep injects its faults itself, one for each execution of the tests.
-        let timed = if config.sweep == Sweep::OFF { schedule } else { &Schedule::default() };
+        // The suite injects the faults at points itself, one for each execution of the tests.
+        let timed = if config.has_scheduled_faults() { schedule } else { &Schedule::default() };
         let trials = plan.trials.clone().zip(faults.clone()).map(|(trials, driver)| {
             let host = Box::new(TrialsOnCluster { driver, cluster: Arc::clone(cluster) });
             RunningTrials::new(trials, host, Arc::clone(&trial_log), answers_before_faults(config))
@@ -237,8 +237,8 @@ impl<'a> ActiveRun<'a> {
         let recorder = Arc::clone(&self.recorder);
         let violation = async {
             match online_checker {
-                // A sweep already checks the system after each of its points.
-                Some(online_checker) if config.sweep == Sweep::OFF => {
+                // After each point, the suite checks the system itself.
+                Some(online_checker) if config.has_scheduled_faults() => {
                     await_violation(
                         online_checker,
                         cluster,
@@ -278,12 +278,12 @@ impl<'a> ActiveRun<'a> {
         let end_of_test = Stop::new();
         let driven = async {
             let Some(commands) = &self.commands else { return Ok(None) };
-            if config.sweep == Sweep::OFF {
+            if config.has_scheduled_faults() {
                 let driven = stop.unless_requested(Arc::clone(commands).drive(socket)).await;
                 end_of_test.request();
                 driven
             } else if let Some(nemesis) = &self.faults {
-                stop.unless_requested(commands.sweep(&plan.schedule.faults, nemesis)).await
+                stop.unless_requested(commands.try_points(&plan.schedule.faults, nemesis)).await
             } else {
                 Ok(None)
             }

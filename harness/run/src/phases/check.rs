@@ -42,6 +42,14 @@ impl Recorded {
     }
 }
 
+/// The verdict on a history, before it is written.
+pub(crate) struct Checked {
+    pub verdict: Verdict,
+    recorded: Recorded,
+    /// How the environment has ended a node, if it has.
+    environment_exit: Option<String>,
+}
+
 /// Checks a run that `run` has left [unchecked](super::Ran::Unchecked), and writes its verdict.
 pub fn check_later(
     config: &TestConfig,
@@ -49,17 +57,7 @@ pub fn check_later(
     directory: &RunDirectory,
     recorded: Recorded,
 ) -> Result<RunOutcome> {
-    directory.link_logs(&system.short_name());
-    let system = system
-        .unpacked(&directory.system())
-        .with_context(|| directory.system().display().to_string())?;
-    let Model { name, checkers } = Model::load(&system.locate(config.checked_by()))?;
-    let outcome =
-        conclude(&TestConfig { model: name, ..config.clone() }, &checkers, directory, recorded)?;
-    if outcome.verdict.validity == Validity::Valid {
-        config.node_names().iter().for_each(|node| remove_data(&directory.nodes().join(node)));
-    }
-    Ok(outcome)
+    Checked::later(config, system, directory, recorded)?.store_and_tidy(config, directory)
 }
 
 /// Checks the history, and writes the verdict.
@@ -69,23 +67,67 @@ pub(super) fn conclude(
     directory: &RunDirectory,
     recorded: Recorded,
 ) -> Result<RunOutcome> {
-    let Recorded { stopped_early, mut warnings, error } = recorded;
-    let history = directory.read_history()?;
-    let mut verdict = check_within_limits(config, own_checkers, &history)?;
-    if let Some(Error { message, .. }) = &error
-        && verdict.validity == Validity::Valid
-    {
-        verdict.doubt(RUN_COMPLETED.name(), UnknownKind::Interrupted, message.clone());
+    Checked::of(config, own_checkers, directory, recorded)?.store(directory)
+}
+
+impl Checked {
+    /// Checks a run that `run` has left [unchecked](super::Ran::Unchecked).
+    pub fn later(
+        config: &TestConfig,
+        system: &System,
+        directory: &RunDirectory,
+        recorded: Recorded,
+    ) -> Result<Checked> {
+        directory.link_logs(&system.short_name());
+        let system = system
+            .unpacked(&directory.system())
+            .with_context(|| directory.system().display().to_string())?;
+        let Model { name, checkers } = Model::load(&system.locate(config.checked_by()))?;
+        Checked::of(&TestConfig { model: name, ..config.clone() }, &checkers, directory, recorded)
     }
-    let unwritten = directory.write_verdict(&verdict).err();
-    let mut errors = error.map(anyhow::Error::new).into_iter().chain(unwritten);
-    // A violation stands, whatever else has gone wrong.
-    if verdict.validity == Validity::Invalid {
-        warnings.extend(errors.map(|error| format!("{error:#}")));
-    } else if let Some(error) =
-        environment_exit(&history).map(anyhow::Error::msg).or_else(|| errors.next())
-    {
-        return Err(error);
+
+    fn of(
+        config: &TestConfig,
+        own_checkers: &[Arc<dyn Checker>],
+        directory: &RunDirectory,
+        recorded: Recorded,
+    ) -> Result<Checked> {
+        let history = directory.read_history()?;
+        let mut verdict = check_within_limits(config, own_checkers, &history)?;
+        if let Some(Error { message, .. }) = &recorded.error
+            && verdict.validity == Validity::Valid
+        {
+            verdict.doubt(RUN_COMPLETED.name(), UnknownKind::Interrupted, message.clone());
+        }
+        Ok(Checked { verdict, recorded, environment_exit: environment_exit(&history) })
     }
-    Ok(RunOutcome { verdict, stopped_early, warnings })
+
+    /// Writes the verdict, and removes the nodes' data if it is valid.
+    pub fn store_and_tidy(
+        self,
+        config: &TestConfig,
+        directory: &RunDirectory,
+    ) -> Result<RunOutcome> {
+        let outcome = self.store(directory)?;
+        if outcome.verdict.validity == Validity::Valid {
+            config.node_names().iter().for_each(|node| remove_data(&directory.nodes().join(node)));
+        }
+        Ok(outcome)
+    }
+
+    fn store(self, directory: &RunDirectory) -> Result<RunOutcome> {
+        let Checked { verdict, recorded, environment_exit } = self;
+        let Recorded { stopped_early, mut warnings, error } = recorded;
+        let unwritten = directory.write_verdict(&verdict).err();
+        let mut errors = error.map(anyhow::Error::new).into_iter().chain(unwritten);
+        // A violation stands, whatever else has gone wrong.
+        if verdict.validity == Validity::Invalid {
+            warnings.extend(errors.map(|error| format!("{error:#}")));
+        } else if let Some(error) =
+            environment_exit.map(anyhow::Error::msg).or_else(|| errors.next())
+        {
+            return Err(error);
+        }
+        Ok(RunOutcome { verdict, stopped_early, warnings })
+    }
 }

@@ -28,6 +28,7 @@ use labrys_workloads::register;
 use tokio::sync::watch;
 
 use self::active::{ActiveRun, COMPARE_AND_SET, Test};
+pub(crate) use self::check::Checked;
 use self::check::conclude;
 pub use self::check::{Recorded, RunOutcome, check_later};
 pub use self::fail_fast::OnlineCheckerFn;
@@ -186,8 +187,8 @@ async fn run_unmasked(
 
 /// If a machine was unreachable, reports that as the cause of an error or of an unknown verdict.
 fn attribute_to_lost_host(deployment: &Deployment, result: Result<Ran>) -> Result<Ran> {
-    /// An older outage of a machine does not explain an unknown verdict. A series repeats the runs
-    /// that it blames on a machine, so too long a window would hide a system that hangs.
+    /// An older outage of a machine does not explain an unknown verdict. A run that is blamed on a
+    /// machine may be repeated, so too long a window would hide a system that hangs.
     const RECENT: Duration = Duration::from_secs(120);
     let outages =
         deployment.testbed.machines().map(|machines| machines.outages()()).unwrap_or_default();

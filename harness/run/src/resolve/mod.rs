@@ -10,8 +10,7 @@ use labrys_catalog::embedded::DESCRIPTION;
 use labrys_catalog::load::{find, for_workload, is_built_in};
 use labrys_catalog::system::System;
 use labrys_config::{
-    Concurrency, ConfigError, InboundCut, NO_SYSTEM, NO_WORKLOAD, Sweep, TestConfig, TestOptions,
-    invalid,
+    Concurrency, ConfigError, InboundCut, NO_SYSTEM, NO_WORKLOAD, TestConfig, TestOptions, invalid,
 };
 use labrys_seed::Seed;
 use labrys_simulator::places::real_path;
@@ -69,22 +68,6 @@ pub fn resolve(
     Ok((if randomizes_faults { without_unplanned_faults(config)? } else { config }, system))
 }
 
-/// Returns whether a sweep is possible. A test template is not one execution that could be repeated
-/// for each point.
-pub fn can_sweep(options: &TestOptions, system: &System) -> bool {
-    let is_plain = match options.command.as_deref().unwrap_or_default() {
-        [] => false,
-        // An absolute path that does not exist here may be a template inside an image.
-        [word] => !Path::new(word).is_dir() && (!word.starts_with('/') || Path::new(word).exists()),
-        [_, ..] => true,
-    };
-    let is_own_test = options.own_test.as_ref().is_some_and(|name| !name.is_empty());
-    is_plain
-        && !is_own_test
-        && options.capabilities().sees_messages
-        && !system.description.roles.is_empty()
-}
-
 /// Returns the system of a run, with the defaults that follow from its name and from a command.
 fn system_for(options: &mut TestOptions) -> Result<System, ConfigError> {
     let has_command =
@@ -130,9 +113,7 @@ fn system_for(options: &mut TestOptions) -> Result<System, ConfigError> {
             for_commands.or(TestOptions { model: None, ..defaults.clone() })
         };
     } else {
-        defaults.command = None;
-        defaults.finally = None;
-        defaults.sweep = None;
+        *defaults = defaults.clone().without_command();
     }
     Ok(system)
 }
@@ -148,7 +129,6 @@ fn defaults_of_test(options: &TestOptions, described: TestOptions) -> TestOption
         nemesis: Some(vec!["none".to_owned()]),
         time_limit: Some(TIME_LIMIT),
         inbound_cut: Some(InboundCut::None),
-        sweep: Some(Sweep::OFF),
         ..TestOptions::default()
     };
     let kept = TestOptions {
@@ -166,7 +146,7 @@ fn defaults_of_test(options: &TestOptions, described: TestOptions) -> TestOption
         nemesis_interval: Some(Duration::from_secs(2)),
         ..TestOptions::default()
     };
-    overriding.or(kept).or(modest)
+    overriding.with_scheduled_faults().or(kept).or(modest)
 }
 
 #[cfg(test)]

@@ -10,17 +10,17 @@
 //! [`with_defaults`] adds the others. An option that cannot be applied is an error.
 
 use labrys_catalog::system::System;
-use labrys_config::{ClockControl, ConfigError, Sweep, TestConfig, TestOptions, invalid, name_of};
+use labrys_config::{ClockControl, ConfigError, TestConfig, TestOptions, invalid, name_of};
 use labrys_faults::plan::FaultKind;
 use labrys_faults::types::{DiskKind, Family};
 use labrys_seed::Seed;
 
-use super::{attached, can_sweep};
+use super::{attached, resolve};
 use crate::doctor::missing_families;
 use crate::swarm;
 
-/// Merges the `flags` with the `campaign`, if there is one. A campaign describes one particular
-/// test, so nothing in it is randomized by default.
+/// Merges the `flags` with the `campaign`, if there is one. Unless `swarm` is set, the unset options
+/// are randomized without a campaign, or if it [leaves the faults open](leaves_faults_open).
 ///
 /// If the flags move a campaign from the testbed that it names to another, what only its own
 /// testbed has is left behind. That is how a simulated run is tried on real nodes, and vice versa.
@@ -31,7 +31,7 @@ pub fn chosen(
     flags: TestOptions,
     campaign: Option<TestOptions>,
 ) -> Result<TestOptions, ConfigError> {
-    let randomizes = campaign.is_none();
+    let has_campaign = campaign.is_some();
     let mut campaign = campaign.unwrap_or_default();
     if flags.capabilities().has_virtual_time {
         // The simulator changes any clock without a library.
@@ -48,7 +48,7 @@ pub fn chosen(
         let is_slow =
             |latency: Option<std::time::Duration>| latency.is_some_and(|it| !it.is_zero());
         for (key, is_set) in [
-            ("date", options.date.as_ref().is_some_and(|date| !date.is_empty())),
+            ("date", options.has_other_date()),
             ("link-latency", is_slow(options.link_latency)),
             ("sync-latency", is_slow(options.sync_latency)),
         ] {
@@ -58,7 +58,23 @@ pub fn chosen(
             }
         }
     }
-    Ok(TestOptions { swarm: options.swarm.or(Some(randomizes)), ..options })
+    let swarm = options.swarm.unwrap_or_else(|| !has_campaign || leaves_faults_open(&options));
+    Ok(TestOptions { swarm: Some(swarm), ..options })
+}
+
+/// Returns whether a campaign leaves it to Labrys to choose and schedule its faults. Any other
+/// describes one particular test.
+fn leaves_faults_open(options: &TestOptions) -> bool {
+    if options.nemesis.is_some() || options.faults.is_some() {
+        return false;
+    }
+    // A regression test must stay the run that it was.
+    if options.violation.is_some() {
+        return false;
+    }
+    // Whoever resolves the options next reports the error.
+    let Ok((config, _)) = resolve(options.clone(), Seed(0)) else { return true };
+    config.has_scheduled_faults() && !config.has_own_test()
 }
 
 /// Returns `options` without those that only the simulator applies.
@@ -82,7 +98,7 @@ pub(super) fn with_defaults(
         ..TestOptions::default()
     };
     let mut options = chosen.or(described).or(of_system);
-    default_sweep(&mut options, system)?;
+    system.choose_timing_of_faults(&mut options)?;
     system.description.register_secrets(&options)?;
     if options.swarm == Some(true) {
         options = randomized(options, has_own_rate, system, fresh_seed);
@@ -99,10 +115,7 @@ pub(super) fn with_defaults(
         // A description's defaults serve all testbeds, and a simulated run may be repeated here.
         return Ok(for_real_nodes(options));
     }
-    if options.date.as_ref().is_none_or(String::is_empty) {
-        let midnight = humantime::format_rfc3339(labrys_simulator::next_midnight());
-        options.date = Some(midnight.to_string());
-    }
+    options.resolve_date(options.seed.unwrap_or(fresh_seed));
     Ok(options)
 }
 
@@ -208,26 +221,6 @@ fn named_kinds(nemesis: &[String]) -> Vec<String> {
     } else {
         vec!["all".to_owned()]
     }
-}
-
-/// Gives `sweep` its default, and keeps random faults out of a sweep.
-fn default_sweep(options: &mut TestOptions, system: &System) -> Result<(), ConfigError> {
-    let is_possible = can_sweep(options, system);
-    let has_chosen_faults = options.nemesis.is_some()
-        || options.faults.is_some()
-        || options.nemesis_interval.is_some()
-        || options.require_effect.is_some();
-    if *options.sweep.get_or_insert(Sweep::All(is_possible && !has_chosen_faults)) == Sweep::OFF {
-        return Ok(());
-    }
-    if !is_possible {
-        return Err(invalid(
-            "sweep",
-            "it needs `labrys sim`, a system with roles, and a command that is not a template",
-        ));
-    }
-    options.nemesis.get_or_insert_with(|| vec!["none".to_owned()]);
-    Ok(())
 }
 
 #[cfg(test)]

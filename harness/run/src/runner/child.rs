@@ -18,7 +18,6 @@ use labrys_testbed::namespaces::{self, Entered, TestNamespaces};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::recorded::result::RunResult;
 use crate::under_test::trial::StepStatus;
 
 /// The time between two reports of progress: often enough for a counter on a terminal to look
@@ -34,11 +33,8 @@ pub enum Message {
     Began(u64, PathBuf),
     /// Something that has happened.
     Note(String),
-    /// A violation. It is printed at once, even during a series.
+    /// A violation. It is printed at once, even among many runs.
     Violation(String),
-    /// The run's result, which is not valid and can no longer change. Only a run that still has to
-    /// be repeated sends it. Its directory has no report yet.
-    Verdict(Box<RunResult>),
     /// An error that does not stop the run.
     Warning(String),
     /// The name and the result of a step of `labrys system check`.

@@ -4,6 +4,7 @@
 //! `ARCHITECTURE.md` draws the processes below it.
 
 pub(crate) mod child;
+pub mod faultless;
 mod harness;
 mod online_checker;
 mod request;
@@ -13,27 +14,29 @@ mod visibility;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 use std::time::{Instant, SystemTime};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use labrys_catalog::system::System;
-use labrys_checker::verdict::{UnknownKind, Validity};
+use labrys_checker::verdict::{UnknownKind, Verdict};
 use labrys_config::error::ErrorKind;
 use labrys_config::run_directory::RunDirectory;
-use labrys_config::{TestConfig, TestOptions, interrupt, output};
+use labrys_config::{TestConfig, interrupt, output};
+use labrys_recorded::result::RunResult;
 use labrys_testbed::namespaces::TestNamespaces;
+use tempfile::TempDir;
 
 use self::child::tell;
 pub use self::child::{Listener, Message};
 pub use self::request::{
-    Continuation, Experiment, Original, Purpose, RunRequest, Until, configure,
+    Continuation, Experiment, Isolation, Original, Purpose, RunRequest, Scratch, Until, configure,
 };
-pub use self::simulated::{Recording, SUPERVISED, SUPERVISOR, serve_supervised, serve_supervisor};
+pub use self::simulated::{
+    Comparison, Recording, SUPERVISED, SUPERVISOR, UNCONFIRMED, UnnamedFile, serve_supervised,
+    serve_supervisor,
+};
 use crate::phases::{Ran, Setup};
-use crate::recorded::result::RunResult;
-use crate::recorded::runs::RecordedRun;
 use crate::suite::FindSuite;
 
 /// Performs runs, each in a child process.
@@ -55,7 +58,16 @@ impl Runner {
         Runner { program, results: Vec::new(), known: BTreeSet::new(), variables: Vec::new() }
     }
 
-    /// Performs exactly one run, which writes a run directory, and interrupts it at `deadline`.
+    /// Returns `request` with what this runner adds to each.
+    pub fn completed(&self, request: &RunRequest) -> RunRequest {
+        let mut completed = request.clone();
+        completed.known.extend(self.known.iter().cloned());
+        completed.results.extend_from_slice(&self.results);
+        completed
+    }
+
+    /// Performs exactly one run, which writes a run directory without a report, and
+    /// interrupts it at `deadline`.
     /// `config` is what the options of the request resolve to.
     ///
     /// # Errors
@@ -69,37 +81,33 @@ impl Runner {
     ) -> Result<RunResult> {
         // Random options depend on what the machine can do, which looks different from inside
         // namespaces.
-        let options =
-            TestOptions { violation: request.options.violation.clone(), ..config.to_options() };
-        let mut resolved = RunRequest { options, ..request.clone() };
-        resolved.known.extend(self.known.iter().cloned());
-        resolved.results.extend_from_slice(&self.results);
+        let resolved = RunRequest { options: config.to_options(), ..self.completed(request) };
         let mut program = Command::new(&self.program);
         program.envs(self.variables.iter().cloned());
-        let announced = OnceLock::new();
         let is_over = || {
             request.is_cancelled.load(Ordering::Relaxed)
                 || deadline.is_some_and(|deadline| Instant::now() >= deadline)
         };
-        let called = child::call(program, COMMAND, &resolved, &is_over, &|message| {
-            if let Message::Verdict(result) = &message {
-                announced.get_or_init(|| RunResult::clone(result));
-            }
-            listener(message);
-        });
-        match (called, announced.into_inner()) {
-            // The user has seen the verdict, so it stands even if the process was then killed.
-            (Err(error), Some(result)) => {
-                listener(Message::Warning(format!("after the verdict: {error:#}")));
-                Ok(result)
-            }
-            (called, _) => called,
-        }
+        child::call(program, COMMAND, &resolved, &is_over, listener)
+    }
+
+    /// Like [`Runner::run`], in a temporary directory inside `host`. That is
+    /// returned too, because dropping it removes the run.
+    pub fn run_inside(
+        &self,
+        host: &RunDirectory,
+        request: &RunRequest,
+        deadline: Option<Instant>,
+        listener: Listener<'_>,
+    ) -> Result<(RunResult, TempDir)> {
+        let temporary = tempfile::tempdir_in(host.internal())?;
+        let scratch =
+            Scratch { directory: temporary.path().to_owned(), host: host.path().to_owned() };
+        let request = RunRequest { scratch: Some(scratch), ..request.clone() };
+        let result = self.run(&request, &request.configure()?.0, deadline, listener)?;
+        Ok((result, temporary))
     }
 }
-
-/// Performs a run.
-pub type Perform<'a> = &'a (dyn Fn(&RunRequest, Listener<'_>) -> RunResult + Sync);
 
 /// The hidden command that calls [`serve`].
 pub const COMMAND: &str = "run-process";
@@ -112,7 +120,7 @@ pub fn serve(find_suite: FindSuite) -> Result<()> {
     child::serve(|request: RunRequest| {
         let (config, system) = request.configure()?;
         let perform = |namespaces| perform(&request, &config, &system, namespaces, find_suite);
-        if config.capabilities().has_namespaces && !request.is_sandboxed {
+        if config.capabilities().has_namespaces && request.isolation == Isolation::None {
             child::in_namespaces(&system, |namespaces| perform(Some(namespaces)))
         } else {
             perform(None).map(Some)
@@ -131,21 +139,20 @@ fn perform(
     if let Err(error) = labrys_catalog::bugs::load(&config.system) {
         tell(Message::Warning(format!("known bugs will not be recognized: {error}")));
     }
-    let directory =
-        RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?;
+    let directory = match &request.scratch {
+        Some(scratch) => RunDirectory::in_empty(scratch.directory.clone())?,
+        None => RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?,
+    };
     let _in_progress = directory.hold();
     tell(Message::Began(config.seed.0, directory.path().to_owned()));
     directory.write_config(config)?;
-    let mut violation = None;
+    if let Purpose::Observation { probes, effects } = &request.purpose {
+        simulated::observe(request, config, system, &directory, probes, effects)?;
+        return Ok(RunResult { seed: config.seed.0, ..RunResult::default() });
+    }
     let performed = if config.capabilities().has_virtual_time {
-        match simulated::perform(request, config, system, &directory) {
-            Ok(Some(passed)) => return directory.remove().map(|()| passed),
-            performed => performed.map(drop),
-        }
-    } else if request.is_sandboxed {
-        simulated::Execution::new(request, config, system, &directory, &tell)?
-            .perform_on_real_nodes(&tell)
-    } else {
+        simulated::perform(request, config, system, &directory)
+    } else if request.isolation == Isolation::None {
         let setup = Setup {
             config: config.clone(),
             system: system.clone(),
@@ -153,71 +160,38 @@ fn perform(
             directory: directory.clone(),
             find_suite,
         };
-        harness::perform_with_output_hidden(request, setup).map(|ran| {
-            if let Ran::Checked(outcome) = ran {
-                harness::tell_notes_and_warnings(&outcome);
-                violation = Some(RunResult::of_verdict(config, &outcome.verdict))
-                    .filter(|result| result.is(Validity::Invalid));
-            }
-        })
+        perform_on_real_nodes(request, setup)
+    } else {
+        simulated::Execution::new(request, config, system, &directory, &tell)?
+            .perform_on_real_nodes(&tell)
     };
+    if let Ok(verdict) = &performed
+        && simulated::is_discarded(request, config, verdict)
+    {
+        return directory.remove().map(|()| RunResult::of_verdict(config, verdict));
+    }
     for written in [directory.nodes(), directory.internal()] {
         if let Err(error) = output::keep_pytest_out(&written) {
             tell(Message::Warning(format!("{}: {error}", written.display())));
         }
     }
-    let run_directory = Some(directory.path().to_owned());
-    let is_reported = |error: &anyhow::Error| {
-        let is_interrupt = ErrorKind::of(error) == ErrorKind::Undecided(UnknownKind::Interrupted);
-        (config.has_machines() || is_interrupt) && directory.verdict().exists()
+    let error = match performed {
+        Ok(verdict) => return RunResult::of_run(config, &directory, &verdict),
+        Err(error) => error,
     };
-    match (performed, violation) {
-        (Err(error), _) if is_reported(&error) => {
-            if let Err(error) = report(request, config, &directory) {
-                tell(Message::Warning(format!("{error:#}")));
-            }
-            Ok(RunResult { run_directory, ..RunResult::failed(config.seed.0, &error) })
-        }
-        (Err(error), _) => Err(error),
-        // The disk is full.
-        (Ok(()), Some(violation)) if !directory.verdict().exists() => {
-            Ok(RunResult { run_directory, ..violation })
-        }
-        (Ok(()), _) => report(request, config, &directory),
+    // What was recorded before a signal, or before a machine was lost, is worth a report.
+    let is_interrupt = ErrorKind::of(&error) == ErrorKind::Undecided(UnknownKind::Interrupted);
+    if (config.has_machines() || is_interrupt) && directory.has_verdict() {
+        let run_directory = Some(directory.path().to_owned());
+        return Ok(RunResult { run_directory, ..RunResult::failed(config.seed.0, &error) });
     }
+    Err(error)
 }
 
-fn report(
-    request: &RunRequest,
-    config: &TestConfig,
-    directory: &RunDirectory,
-) -> Result<RunResult> {
-    let run = RecordedRun::read(config, directory)?;
-    // The library of a test removes its valid runs.
-    let is_discarded =
-        config.has_own_test() && request.is_one_of_many && run.verdict.validity == Validity::Valid;
-    if request.experiment().is_none() && !is_discarded {
-        unless_invalid(
-            run.verdict.validity,
-            run.write_report().context("the run has no report"),
-            &tell,
-        )?;
-    }
-    Ok(run.result())
-}
-
-/// Returns the `result` of some work after a verdict. An error must not hide a violation, so it is
-/// then only a warning.
-pub fn unless_invalid(
-    validity: Validity,
-    result: Result<()>,
-    listener: Listener<'_>,
-) -> Result<()> {
-    match result {
-        Err(error) if validity == Validity::Invalid => {
-            listener(Message::Warning(format!("{error:#}")));
-            Ok(())
-        }
-        result => result,
-    }
+fn perform_on_real_nodes(request: &RunRequest, setup: Setup) -> Result<Verdict> {
+    let Ran::Checked(outcome) = harness::perform_with_output_hidden(request, setup)? else {
+        unreachable!("only a simulated run is checked later");
+    };
+    harness::tell_notes_and_warnings(&outcome);
+    Ok(outcome.verdict)
 }

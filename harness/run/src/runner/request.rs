@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use clap::{Args as _, FromArgMatches as _};
 use labrys_catalog::system::System;
-use labrys_checker::violation::ViolationId;
-use labrys_config::{ConfigError, RecordedViolation, Sweep, TestConfig, TestOptions, invalid};
-use labrys_reports::ViolationSummary;
+use labrys_checker::verdict::Verdict;
+use labrys_checker::violation::{Violation, ViolationId};
+use labrys_config::{ConfigError, RecordedViolation, TestConfig, TestOptions, invalid};
 use labrys_seed::Seed;
+use labrys_simulator::probe::Probes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Recording;
@@ -19,17 +21,13 @@ use super::Recording;
 /// placeholders for its secrets.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RunRequest {
-    /// The options. With `swarm`, their seed chooses the unset ones. With `violation`, a run that
-    /// passes is valid only if that is fixed.
+    /// The options. With `swarm`, their seed chooses the unset ones.
     #[serde(serialize_with = "to_toml", deserialize_with = "from_toml")]
     pub options: TestOptions,
     /// Why the run is made.
     pub purpose: Purpose,
     /// An earlier simulated run, whose paths and variables this one gets if it is simulated too.
     pub recording: Option<Arc<Recording>>,
-    /// The violations that runs with lower seeds have shown. A simulated run is repeated, for its
-    /// story, only if it has another one.
-    pub seen: Vec<ViolationSummary>,
     /// The files that the command writes outside `--out`, such as that of `--junit`. Simulated
     /// commands do not see them.
     pub results: Vec<PathBuf>,
@@ -37,16 +35,39 @@ pub struct RunRequest {
     pub known: BTreeSet<String>,
     /// What stops the run, if it has `fail-fast`.
     pub until: Until,
-    /// Whether real nodes get the sandbox of the simulator.
-    pub is_sandboxed: bool,
-    /// Whether the run is part of a series. If so, a valid simulated run of a standalone command
-    /// leaves no files.
-    pub is_one_of_many: bool,
-    /// Whether the user has already been told of its violation.
-    pub is_repetition: bool,
+    /// What a run on real nodes is kept from.
+    pub isolation: Isolation,
+    /// Whether a valid simulated run removes its directory.
+    pub discards_if_valid: bool,
+    /// Where the run writes, if not to a new directory in `--out`.
+    pub scratch: Option<Scratch>,
+    /// The file that gets the trace of a simulated run, if that is to outlive the run.
+    pub trace: Option<PathBuf>,
     /// Interrupts the run once it is set.
     #[serde(skip)]
     pub is_cancelled: Arc<AtomicBool>,
+}
+
+/// What the programs of a run on real nodes are kept from. A simulated run changes no file of the
+/// user, so neither may the real ones that Labrys makes in its place.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Isolation {
+    /// Nothing, as with `labrys test`.
+    #[default]
+    None,
+    /// What they write outside the run directory is discarded.
+    Writes,
+    /// Clients and commands also get only the nodes' variables, as in the simulator.
+    WritesAndVariables,
+}
+
+/// A temporary directory for a run.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Scratch {
+    /// The directory, which is empty.
+    pub directory: PathBuf,
+    /// The run directory that contains it. The same output is hidden as from a run there.
+    pub host: PathBuf,
 }
 
 /// The condition that stops a run.
@@ -80,9 +101,13 @@ pub enum Purpose {
     Replay(Box<Original>),
     /// To analyse another run, e.g. to shrink it. No report is written.
     Experiment(Experiment),
-    /// To find out whether the system replays at all. The run is repeated, and any difference is an
-    /// error.
-    Determinism,
+    /// To watch a simulated run. Its history is not checked, so its result has no verdict.
+    Observation {
+        /// What to record.
+        probes: Box<Probes>,
+        /// The file that gets the [effects](labrys_simulator::probe::Effect), as JSON.
+        effects: PathBuf,
+    },
 }
 
 /// The run that a replay repeats.
@@ -93,15 +118,14 @@ pub struct Original {
     pub options: TestOptions,
     /// The run directory that has the campaign file, if one does.
     pub directory: Option<PathBuf>,
-    /// Whether the command line changes at most the system. A weaker test would pass without a fix.
+    /// Whether the command line changes at most the system. A weaker test would pass anyway.
     pub is_same_test: bool,
     /// Whether the system was not found here, and was taken from the original run's working
     /// directory.
     pub is_elsewhere: bool,
 }
 
-/// Settings of a simulated run that analyses another one. Such a run is repeated only if `story` is
-/// set.
+/// Settings of a simulated run that analyses another one.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Experiment {
     /// The archive in which an earlier run has kept its programs. They run in place of the present
@@ -109,8 +133,8 @@ pub struct Experiment {
     pub programs: Option<PathBuf>,
     /// The point at which the run diverges from the original.
     pub continuation: Option<Continuation>,
-    /// The violation whose story to record.
-    pub story: Option<ViolationId>,
+    /// If set, the clocks ignore their steps, and start this much later than the `date`.
+    pub steady_clocks: Option<Duration>,
     /// Whether nothing will replay the run, so that its busy loops need not be slowed down.
     pub is_only_measured: bool,
 }
@@ -162,13 +186,6 @@ impl RunRequest {
         self
     }
 
-    /// Returns whether this requests a whole sweep rather than one run.
-    pub fn is_sweep(&self) -> bool {
-        self.options.violation.is_none()
-            && configure(&self.options, Seed(0))
-                .is_ok_and(|(config, _)| config.sweep == Sweep::WHOLE)
-    }
-
     /// Returns the request for another run with the same paths and variables, which no other
     /// violation stops.
     pub fn related(&self, config: &TestConfig, purpose: Purpose) -> RunRequest {
@@ -200,27 +217,35 @@ impl RunRequest {
 
     /// Returns whether the run looks for new violations, rather than reproducing one for a replay
     /// or for shrinking.
-    pub(super) fn is_searching(&self) -> bool {
+    pub fn is_searching(&self) -> bool {
         matches!(self.purpose, Purpose::Test)
-            && !self.is_repetition
             && self.until == Until::NewViolation
             && labrys_config::interrupt::received().is_none()
     }
 
-    pub(super) fn is_known(&self, violation: &ViolationId) -> bool {
+    /// Returns whether the violation has a waiver.
+    pub fn is_known(&self, violation: &ViolationId) -> bool {
         self.known.contains(&violation.to_string())
             || violation.consistency_checker().is_some_and(|checker| self.known.contains(checker))
     }
 
-    /// Returns whether no earlier run has shown this violation.
-    pub fn is_new(&self, violation: &ViolationSummary) -> bool {
-        self.seen.iter().all(|seen| seen.identity() != violation.identity())
+    /// Returns the violation that has stopped the run, or else the first that is not known, or else
+    /// the first.
+    pub fn main_violation(
+        &self,
+        verdict: &Verdict,
+        stopped_by: Option<&ViolationId>,
+    ) -> Option<Violation> {
+        Violation::all(verdict).into_iter().min_by_key(|violation| {
+            (Some(&violation.id) != stopped_by, self.is_known(&violation.id))
+        })
     }
 
-    pub(super) fn experiment(&self) -> Option<&Experiment> {
+    /// Returns the settings of the run, if it is an experiment.
+    pub fn experiment(&self) -> Option<&Experiment> {
         match &self.purpose {
             Purpose::Experiment(experiment) => Some(experiment),
-            Purpose::Test | Purpose::Replay(_) | Purpose::Determinism => None,
+            Purpose::Test | Purpose::Replay(_) | Purpose::Observation { .. } => None,
         }
     }
 }

@@ -56,7 +56,7 @@ pub const DRAWN: &[&str] = &[
 
 /// The number of consecutive seeds in a block: seeds 0 to 9, 10 to 19, and so on. Within a block,
 /// the values of most options occur in proportion to their probabilities (stratified sampling). A
-/// larger block matches small probabilities better, but takes a longer series to complete.
+/// larger block matches small probabilities better, but takes more runs to complete.
 pub const SEEDS_PER_BLOCK: u64 = 10;
 
 /// Fault kinds that can compact old revisions. A watch that has not yet delivered those revisions

@@ -4,11 +4,11 @@
 //! Each execution becomes an [observation](labrys_checker::observer::Observation::Command), which
 //! the checker `commands-pass` judges.
 
-mod sweep;
+mod points;
+mod state;
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -27,12 +27,14 @@ use labrys_run::under_test::{Cluster, CommandDirectory, Replies};
 use labrys_seed::Rng;
 use labrys_simulator::control::{Request, request};
 use labrys_simulator::places;
+use labrys_testbed::process::lock;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
+use self::state::{Point, State, Wait, Work};
 use crate::executor::{Ended, Executor};
 use crate::judgement::{KEEP_THE_DATA, NO_REPLIES, NO_TESTS};
 use crate::own_test::OwnTest;
@@ -64,19 +66,7 @@ struct Commands {
     /// The command of `--finally`, if there is one.
     check: Option<Command>,
     executor: Executor,
-    /// Whether an execution has timed out, which makes further ones pointless.
-    is_over: AtomicBool,
-    /// Whether a sweep has injected a fault and not yet checked the system afterwards.
-    awaits_check: AtomicBool,
-    /// Whether a sweep has stopped because the system did not recover in time.
-    has_recovery_timed_out: AtomicBool,
-    /// Whether a sweep has stopped because a command failed.
-    has_failed_point: AtomicBool,
-    /// Whether the tests have run again after the last check.
-    has_unchecked_work: AtomicBool,
-    /// Whether the long wait is due. The run that lists the points has it too, as a control: time
-    /// alone may fail a check, as when records expire.
-    awaits_late_harm: AtomicBool,
+    state: Mutex<State>,
     /// How long the first check had to be repeated without any fault.
     usual_lag: OnceLock<Duration>,
 }
@@ -136,18 +126,21 @@ pub fn find(config: &TestConfig, cluster: &Arc<Cluster>) -> Result<Arc<dyn Suite
         words: shell::plain(&config.finally),
         node: None,
     });
+    // The run that lists the points has the long wait too, as a control: time alone may fail a
+    // check, as when records expire.
+    let lists_points = config.sweep == Sweep::WHOLE;
+    let state = State {
+        point: Point::Recovered,
+        work: if lists_points { Work::Unchecked } else { Work::Checked },
+        wait: if lists_points || config.has_faults()? { Wait::Long } else { Wait::Short },
+    };
     Ok(Arc::new(Commands {
         cluster: Arc::clone(cluster),
         config: config.clone(),
         commands,
         check,
         executor: Executor::new(config, cluster, working_directory),
-        is_over: AtomicBool::new(false),
-        awaits_check: AtomicBool::new(false),
-        has_recovery_timed_out: AtomicBool::new(false),
-        has_failed_point: AtomicBool::new(false),
-        has_unchecked_work: AtomicBool::new(config.sweep == Sweep::WHOLE),
-        awaits_late_harm: AtomicBool::new(config.sweep == Sweep::WHOLE || config.has_faults()?),
+        state: Mutex::new(state),
         usual_lag: OnceLock::new(),
     }))
 }
@@ -266,18 +259,18 @@ impl Suite for Commands {
         )
     }
 
-    async fn sweep(&self, faults: &[Scheduled], nemesis: &FaultDriver) -> Result<()> {
+    async fn try_points(&self, faults: &[Scheduled], nemesis: &FaultDriver) -> Result<()> {
         self.try_in_turn(faults, nemesis).await
     }
 
     fn waits_after_failure(&self) -> bool {
-        self.check.is_some()
-            && self.has_failed_point.load(Ordering::Relaxed)
-            && self.has_unchecked_work.load(Ordering::Relaxed)
+        let State { point, work, .. } = *lock(&self.state);
+        self.check.is_some() && point == Point::Failed && work == Work::Unchecked
     }
 
     async fn finish(&self) -> Result<()> {
-        if self.has_recovery_timed_out.load(Ordering::Relaxed) {
+        let point = lock(&self.state).point;
+        if point == Point::NotRecovered {
             let how = "could not go on, because the system took too long to recover. If it needs \
                        so long, raise --recovery-timeout";
             self.executor.record_undecided(
@@ -289,7 +282,7 @@ impl Suite for Commands {
         }
         // A sweep has already checked the system after each point, unless the last recovery timed
         // out.
-        if self.config.sweep == Sweep::OFF || self.awaits_check.load(Ordering::Relaxed) {
+        if self.config.sweep == Sweep::OFF || matches!(point, Point::Begun | Point::NotRecovered) {
             self.judge(0, THE_FAULTS).await?;
         }
         self.check_for_late_harm(0, THE_FAULTS).await.map(drop)
@@ -370,7 +363,9 @@ impl Commands {
             .executor
             .run(&command, self.phase_under_faults(&command), turn, deadline - Instant::now())
             .await?;
-        self.is_over.fetch_or(ended.has_timed_out, Ordering::Relaxed);
+        if ended.has_timed_out {
+            lock(&self.state).work = Work::TimedOut;
+        }
         Ok(command.kind != Kind::Anytime && !ended.judgement.has_no_tests)
     }
 
@@ -403,12 +398,8 @@ impl Commands {
     /// again or a lease expires. Only virtual time is cheap enough to wait for that.
     async fn check_for_late_harm(&self, turn: usize, after: &str) -> Result<bool> {
         let Some(check) = &self.check else { return Ok(true) };
-        if !self.has_unchecked_work.swap(false, Ordering::Relaxed) {
-            return Ok(true);
-        }
-        if self.awaits_late_harm.swap(false, Ordering::Relaxed)
-            && self.config.capabilities().has_virtual_time
-        {
+        let Some(wait) = lock(&self.state).begin_late_check() else { return Ok(true) };
+        if wait == Wait::Long && self.config.capabilities().has_virtual_time {
             sleep(self.config.late_work_timeout()).await;
         }
         sleep(self.settling_time()).await;
@@ -421,9 +412,9 @@ impl Commands {
         if self.check.is_some() || self.config.sweep != Sweep::OFF {
             sleep(self.settling_time()).await;
         }
-        self.has_unchecked_work.store(false, Ordering::Relaxed);
+        lock(&self.state).set_work(Work::Checked);
         let mut have_passed = true;
-        let is_over = self.is_over.load(Ordering::Relaxed);
+        let is_over = lock(&self.state).work == Work::TimedOut;
         // The check comes first, since the tests may repair what a fault has left.
         for command in
             self.check.iter().chain(&self.of(&[Kind::Eventually, Kind::Finally, Kind::Plain]))
@@ -445,7 +436,7 @@ impl Commands {
             }
             have_passed &= ended.has_passed();
         }
-        self.has_unchecked_work.store(!is_over, Ordering::Relaxed);
+        lock(&self.state).set_work(Work::Unchecked);
         Ok(have_passed)
     }
 }

@@ -10,8 +10,8 @@ use anyhow::{Context, bail};
 use labrys_bench::table;
 use labrys_checker::verdict::Validity;
 use labrys_config::{ConfigError, TestOptions, invalid};
+use labrys_recorded::result::{RunResult, detection_times};
 use labrys_run::parallel::{in_parallel, job_count};
-use labrys_run::recorded::result::{RunResult, detection_times};
 use labrys_run::runner::RunRequest;
 use labrys_seed::Seed;
 use labrys_store_simulator::defects::{DEFECTS, DefectFile};
@@ -80,7 +80,7 @@ pub struct Arguments {
 
 /// One run on real nodes, or one search in the simulator.
 #[derive(Clone, Copy)]
-struct Trial {
+struct Case {
     /// The defect whose campaign runs. `None` is the default test, on real nodes.
     campaign: Option<&'static DefectFile>,
     /// Whether the defect is enabled.
@@ -89,14 +89,14 @@ struct Trial {
     seed: u64,
 }
 
-impl Trial {
+impl Case {
     fn name(self) -> &'static str {
         self.campaign.map_or("default test", DefectFile::name)
     }
 }
 
 struct Outcome {
-    trial: Trial,
+    case: Case,
     result: RunResult,
     runs: u64,
     simulated_s: f64,
@@ -106,8 +106,8 @@ struct Outcome {
 
 impl Outcome {
     fn describe(&self) -> String {
-        let store = if self.trial.is_defective { "" } else { " on the correct store" };
-        format!("{}{store}, seed {}: {}", self.trial.name(), self.result.seed, self.result)
+        let store = if self.case.is_defective { "" } else { " on the correct store" };
+        format!("{}{store}, seed {}: {}", self.case.name(), self.result.seed, self.result)
     }
 }
 
@@ -119,15 +119,15 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
         return list(&files, arguments);
     }
     validate(arguments)?;
-    let trials = trials(&files, arguments)?;
+    let cases = cases(&files, arguments)?;
     let jobs =
-        job_count(arguments.jobs.or((!arguments.in_process).then_some(1)), trials.len() as u64);
-    let outcomes = in_parallel(trials.into_iter(), jobs, |trial| perform(trial, arguments));
+        job_count(arguments.jobs.or((!arguments.in_process).then_some(1)), cases.len() as u64);
+    let outcomes = in_parallel(cases.into_iter(), jobs, |case| perform(case, arguments));
     let (defective, correct): (Vec<_>, Vec<_>) =
-        outcomes.into_iter().partition(|outcome| outcome.trial.is_defective);
+        outcomes.into_iter().partition(|outcome| outcome.case.is_defective);
     let table = markdown(&files, &defective, &correct, arguments.in_process);
     let defects = by_defect(&defective)
-        .map(|own| json!({ "defect": own[0].trial.name(), "runs": results(own) }));
+        .map(|own| json!({ "defect": own[0].case.name(), "runs": results(own) }));
     let json = json!({
         "defects": defects.collect::<Vec<_>>(),
         "correct_store": results(&correct),
@@ -152,12 +152,12 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
     Ok(u8::from(found(&defective) < defective.len() || false_alarms(&correct) > 0))
 }
 
-fn trials(files: &[&'static DefectFile], arguments: &Arguments) -> Result<Vec<Trial>, ConfigError> {
-    let mut trials = Vec::new();
+fn cases(files: &[&'static DefectFile], arguments: &Arguments) -> Result<Vec<Case>, ConfigError> {
+    let mut cases = Vec::new();
     let mut add = |campaign: Option<&'static DefectFile>, is_defective: bool, count: u64| {
         if is_defective || !arguments.no_correct_store {
             let seeds = arguments.first_seed..arguments.first_seed + count;
-            trials.extend(seeds.map(|seed| Trial { campaign, is_defective, seed }));
+            cases.extend(seeds.map(|seed| Case { campaign, is_defective, seed }));
         }
     };
     if arguments.in_process {
@@ -182,31 +182,31 @@ fn trials(files: &[&'static DefectFile], arguments: &Arguments) -> Result<Vec<Tr
         }
         add(None, false, arguments.correct_store_runs);
     }
-    if trials.is_empty() {
+    if cases.is_empty() {
         return Err(invalid(
             "--only",
             "none of these defects has a simulated campaign. See --list",
         ));
     }
-    Ok(trials)
+    Ok(cases)
 }
 
-fn perform(trial: Trial, arguments: &Arguments) -> Outcome {
+fn perform(case: Case, arguments: &Arguments) -> Outcome {
     let of_one_run =
-        |result: RunResult| Outcome { trial, result, runs: 1, simulated_s: 0.0, shrunk: None };
-    let outcome = match trial.campaign {
-        Some(file) if arguments.in_process => simulated::perform(file, trial, arguments),
-        _ => run_on_real_nodes(trial, &arguments.out).map(of_one_run),
+        |result: RunResult| Outcome { case, result, runs: 1, simulated_s: 0.0, shrunk: None };
+    let outcome = match case.campaign {
+        Some(file) if arguments.in_process => simulated::perform(file, case, arguments),
+        _ => run_on_real_nodes(case, &arguments.out).map(of_one_run),
     };
-    let outcome = outcome.unwrap_or_else(|error| of_one_run(RunResult::failed(trial.seed, &error)));
+    let outcome = outcome.unwrap_or_else(|error| of_one_run(RunResult::failed(case.seed, &error)));
     eprintln!("{}", outcome.describe());
     outcome
 }
 
-fn run_on_real_nodes(trial: Trial, out: &Path) -> anyhow::Result<RunResult> {
-    let options = if let Some(file) = trial.campaign {
+fn run_on_real_nodes(case: Case, out: &Path) -> anyhow::Result<RunResult> {
+    let options = if let Some(file) = case.campaign {
         let config =
-            file.real(Seed(trial.seed))?.context("the defect has no campaign for real nodes")?;
+            file.real(Seed(case.seed))?.context("the defect has no campaign for real nodes")?;
         let options = TestOptions::parse(&config.to_toml(), Path::new(file.name()))?;
         // Nothing after the first violation matters.
         TestOptions { fail_fast: Some(true), ..options }
@@ -214,7 +214,7 @@ fn run_on_real_nodes(trial: Trial, out: &Path) -> anyhow::Result<RunResult> {
         TestOptions { name: Some("correct-store".to_owned()), ..TestOptions::default() }
     };
     let request = RunRequest::new(TestOptions { out: Some(out.to_owned()), ..options });
-    Ok(tester().run_quietly(&request.with_seed(trial.seed)))
+    Ok(tester().run_quietly(&request.with_seed(case.seed)))
 }
 
 /// Rejects options that would run nothing, or would write an incomplete table.
@@ -279,7 +279,7 @@ fn list(files: &[&DefectFile], arguments: &Arguments) -> anyhow::Result<u8> {
 }
 
 fn by_defect(defective: &[Outcome]) -> impl Iterator<Item = &[Outcome]> {
-    defective.chunk_by(|one, other| one.trial.name() == other.trial.name())
+    defective.chunk_by(|one, other| one.case.name() == other.case.name())
 }
 
 fn results(outcomes: &[Outcome]) -> Vec<RunResult> {
@@ -310,8 +310,8 @@ fn markdown(
     }
     let rows: Vec<_> = by_defect(defective).map(|outcomes| row(outcomes, in_process)).collect();
     let mut text = table::markdown(&heading, &rows);
-    let trials = if in_process { "searches" } else { "runs" };
-    text += &format!("\n{} of {} {trials} found their defect.", found(defective), defective.len());
+    let cases = if in_process { "searches" } else { "runs" };
+    text += &format!("\n{} of {} {cases} found their defect.", found(defective), defective.len());
     let runs: u64 = correct.iter().map(|outcome| outcome.runs).sum();
     text +=
         &format!(" Runs of the correct store: {runs}, false alarms: {}.\n", false_alarms(correct));
@@ -329,7 +329,7 @@ fn markdown(
 
 /// Formats the outcomes of one defect.
 fn row(outcomes: &[Outcome], in_process: bool) -> String {
-    let name = outcomes[0].trial.name();
+    let name = outcomes[0].case.name();
     let times = detection_times(&results(outcomes));
     let by: BTreeSet<&str> =
         outcomes.iter().filter_map(|run| run.result.detected_by.as_deref()).collect();

@@ -1,4 +1,4 @@
-//! `cargo xtask defects --in-process`: a trial is a search in the store's simulator. The result
+//! `cargo xtask defects --in-process`: a case is a search in the store's simulator. The result
 //! does not depend on how many run at a time.
 
 use std::time::Duration;
@@ -6,24 +6,24 @@ use std::time::Duration;
 use labrys_campaign::shrink::Limits;
 use labrys_checker::verdict::Validity;
 use labrys_config::files::write_file;
-use labrys_run::recorded::result::RunResult;
+use labrys_recorded::result::RunResult;
 use labrys_store_simulator::defects::{DefectFile, SearchBudget, search};
 use labrys_store_simulator::shrink::shrink;
 
-use super::{Arguments, Outcome, Trial};
+use super::{Arguments, Case, Outcome};
 
 /// Simulated time to spend on each search.
 const BUDGET: Duration = Duration::from_secs(600);
 
 /// Runs the campaign of `file` with successive seeds, until one fails or the budget is spent.
-pub fn perform(file: &DefectFile, trial: Trial, arguments: &Arguments) -> anyhow::Result<Outcome> {
-    let runs = if trial.is_defective { u64::MAX } else { arguments.correct_store_runs };
+pub fn perform(file: &DefectFile, case: Case, arguments: &Arguments) -> anyhow::Result<Outcome> {
+    let runs = if case.is_defective { u64::MAX } else { arguments.correct_store_runs };
     let searched =
-        search(file, trial.seed, SearchBudget { simulated: BUDGET, runs }, trial.is_defective)?;
+        search(file, case.seed, SearchBudget { simulated: BUDGET, runs }, case.is_defective)?;
     let simulated_s = searched.simulated.as_secs_f64();
     let result =
-        RunResult { seed: trial.seed, validity: Some(Validity::Valid), ..RunResult::default() };
-    let mut outcome = Outcome { trial, result, runs: searched.runs, simulated_s, shrunk: None };
+        RunResult { seed: case.seed, validity: Some(Validity::Valid), ..RunResult::default() };
+    let mut outcome = Outcome { case, result, runs: searched.runs, simulated_s, shrunk: None };
     let Some((config, violation)) = &searched.found else { return Ok(outcome) };
     outcome.result.validity = Some(Validity::Invalid);
     outcome.result.seed = config.test.seed.0;
@@ -31,8 +31,8 @@ pub fn perform(file: &DefectFile, trial: Trial, arguments: &Arguments) -> anyhow
     outcome.result.detected_after_s = Some(simulated_s);
     outcome.result.detected_by = Some(violation.id.checker.clone());
     // Shrinking one run per defect is enough.
-    if trial.is_defective
-        && trial.seed == arguments.first_seed
+    if case.is_defective
+        && case.seed == arguments.first_seed
         && let Some((config, shrunk)) =
             shrink(config, Some(&violation.id.checker), Limits::default(), &mut |_, _| ())?
     {

@@ -1,6 +1,6 @@
 //! [`FaultDriver`]: the one door through which faults begin and end.
 //!
-//! The plan of a run, a sweep, the liveness check, `labrys system check` and the user's programs
+//! The plan of a run, its suite, the liveness check, `labrys system check` and the user's programs
 //! are all its clients. It resolves targets, passes each step to the nemesis or to the user's
 //! program, and records it in the history. A fault that has ended is appended to `schedule.jsonl`.
 
@@ -222,7 +222,7 @@ impl FaultDriver {
         self.take_step(FaultEvent::new(id, Action::Undo, Phase::Invoke, family))?.1.map(drop)
     }
 
-    /// Applies or undoes a planned fault at once. Sweeps use this instead of the generator.
+    /// Applies or undoes a planned fault at once. Faults at points need no generator.
     pub async fn step(&self, action: Action, fault: &Scheduled) -> Result<()> {
         self.invoke(&super::operation(action, fault)).await?;
         self.failure().map_or(Ok(()), Err)

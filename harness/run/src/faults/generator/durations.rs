@@ -9,7 +9,6 @@
 //! A fault still begins only after all steps that the plan has before it, so faults that were
 //! planned apart never overlap.
 
-use labrys_sort::SharedSort as _;
 use labrys_workloads::Op;
 use labrys_workloads::generator::{Context, Thread};
 
@@ -83,6 +82,6 @@ impl PlannedFaults {
                 *at_ns = at_ns.saturating_add(by_ns).min(last_ns).max(*at_ns);
             }
         }
-        self.timeline.steps.make_contiguous().shared_sort_by_key(|(at_ns, _)| *at_ns);
+        self.timeline.sort();
     }
 }

@@ -113,7 +113,7 @@ pub fn hidden(
     let mut hidden = visibility::output(run, here, system);
     if let Ok(out) = run.out() {
         hidden.extend(output::changing_files(out));
-        hidden.extend(crate::recorded::runs::index_file(out));
+        hidden.extend(labrys_recorded::runs::index_file(out));
     }
     hidden.extend(
         results
@@ -142,6 +142,23 @@ pub fn completed(mut variables: Variables, system: &System) -> Vec<(String, Stri
     }
     variables.insert("XDG_CACHE_HOME".to_owned(), format!("{}/cache", places::MOVED));
     variables.extend(secrets::environment());
+    variables.into_iter().collect()
+}
+
+/// Adds to the [`completed`] variables the rest of the user's, which `labrys test` passes on to
+/// clients and commands.
+pub fn with_those_of_user(completed: Vec<(String, String)>) -> Vec<(String, String)> {
+    let mut variables: Variables = completed.into_iter().collect();
+    for (name, value) in std::env::vars_os() {
+        let (Ok(name), Ok(value)) = (name.into_string(), value.into_string()) else { continue };
+        // Ours name files that the sandbox has moved.
+        if name.starts_with(environment::OWN_PREFIX) {
+            continue;
+        }
+        if LOCALE.contains(&name.as_str()) || !variables.contains_key(&name) {
+            variables.insert(name, value);
+        }
+    }
     variables.into_iter().collect()
 }
 

@@ -7,12 +7,12 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, anyhow, bail};
 use labrys_catalog::compose::Resolved;
 use labrys_catalog::system::System;
-use labrys_checker::verdict::UnknownKind;
+use labrys_checker::verdict::{UnknownKind, Verdict};
 use labrys_config::error::{Error, ErrorKind};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{TestConfig, TestOptions, interrupt};
@@ -27,7 +27,7 @@ use super::environment;
 use crate::phases::{Ran, Recorded, Setup};
 use crate::runner::child::{self, Listener, Message, tell};
 use crate::runner::online_checker::OnlineChecker;
-use crate::runner::{Purpose, Recording, RunRequest, Until, harness};
+use crate::runner::{Isolation, Purpose, Recording, RunRequest, Until, harness};
 use crate::suite::FindSuite;
 
 /// The hidden command that calls [`serve_supervisor`].
@@ -43,6 +43,22 @@ const SPIN_LIMIT: Duration = Duration::from_secs(10);
 /// ratio would also blame systems that are merely heavy.
 const SLOW_RATIO: u32 = 30;
 
+/// A temporary file that other processes can open. It has no name in any directory, so it
+/// disappears however this process ends.
+pub struct UnnamedFile(File);
+
+impl UnnamedFile {
+    /// Creates an empty one.
+    pub fn new() -> Result<UnnamedFile> {
+        tempfile::tempfile().map(UnnamedFile).context("creating a temporary file")
+    }
+
+    /// Returns a path that opens it.
+    pub fn path(&self) -> PathBuf {
+        path_of(&self.0)
+    }
+}
+
 /// One execution of a simulated run.
 pub(crate) struct Execution {
     pub supervision: Config,
@@ -50,8 +66,8 @@ pub(crate) struct Execution {
     pub online_checker: OnlineChecker,
     /// The values of the description's references, which the harness could not look up.
     resolved: Resolved,
-    /// The trace file. It is unlinked, so it disappears however this process ends.
-    _trace: File,
+    /// The trace, unless the request names a file for it.
+    _trace: UnnamedFile,
     _temporary: Option<TempDir>,
 }
 
@@ -65,7 +81,7 @@ impl Execution {
         listener: Listener<'_>,
     ) -> Result<Execution> {
         child::fetch_images(system, listener)?;
-        let trace = tempfile::tempfile().context("creating a temporary file")?;
+        let trace = UnnamedFile::new()?;
         let here = match &request.recording {
             Some(recording) if Path::new(&config.system).starts_with(&recording.directory) => {
                 recording.directory.clone()
@@ -75,7 +91,8 @@ impl Execution {
         let relative = |file: PathBuf| file.strip_prefix(directory.path()).map(Path::to_owned);
         let mut supervision = Config {
             seed: config.seed.fork("supervisor"),
-            date: config.date().unwrap_or_else(labrys_simulator::next_midnight),
+            // Real nodes have the machine's clock.
+            date: config.date().unwrap_or_else(SystemTime::now),
             program: Path::new(places::MOVED).join("bin/labrys"),
             arguments: vec![SUPERVISED.to_owned()],
             input: input(request, config, &system.description.resolved, &here)?,
@@ -95,7 +112,7 @@ impl Execution {
             online_checker: None,
             stalls: None,
             busy_loops: None,
-            trace: path_of(&trace),
+            trace: request.trace.clone().unwrap_or_else(|| trace.path()),
             spin_limit: SPIN_LIMIT,
             probes: Probes::default(),
         };
@@ -115,14 +132,18 @@ impl Execution {
             }
         }
         supervision.visible = environment::visible(&supervision, &here, config, system, &variables);
+        let host = request.scratch.as_ref().map(|scratch| RunDirectory::open(&scratch.host));
         supervision.hidden = environment::hidden(
-            directory,
+            host.transpose()?.as_ref().unwrap_or(directory),
             request.all_results(),
             &here,
             system,
             &supervision.visible,
         );
         supervision.environment = environment::completed(variables, system);
+        if request.isolation == Isolation::Writes {
+            supervision.environment = environment::with_those_of_user(supervision.environment);
+        }
         Ok(Execution {
             supervision,
             online_checker: OnlineChecker::new(request, config, directory),
@@ -135,7 +156,7 @@ impl Execution {
 
     /// Prepares another execution with the same environment, in a temporary directory.
     pub fn again(&self, config: &TestConfig, probes: Probes) -> Result<Execution> {
-        let trace = tempfile::tempfile().context("creating a temporary file")?;
+        let trace = UnnamedFile::new()?;
         let temporary = tempfile::tempdir_in(self.directory.internal())?;
         let directory = RunDirectory::in_empty(temporary.path().to_owned())?;
         directory.write_config(config)?;
@@ -146,7 +167,7 @@ impl Execution {
         let here = self.supervision.here.as_ref().context("the run has no current directory")?;
         let supervision = Config {
             directory: directory.path().to_owned(),
-            trace: path_of(&trace),
+            trace: trace.path(),
             input: input(&request, config, &self.resolved, here)?,
             probes,
             ..self.supervision.clone()
@@ -202,7 +223,7 @@ impl Execution {
     }
 
     /// Performs a run of the local testbed in the sandbox, up to its verdict.
-    pub fn perform_on_real_nodes(&self, listener: Listener<'_>) -> Result<()> {
+    pub fn perform_on_real_nodes(&self, listener: Listener<'_>) -> Result<Verdict> {
         let report = || tell(Message::Progress("running on real nodes".to_owned()));
         let ended = child::with_progress(report, || {
             call_supervisor(&Job::Untraced(self.supervision.clone()))
@@ -214,7 +235,7 @@ impl Execution {
         }
         ended?;
         match reply?.context("the run ended without a result")? {
-            Ok(_) => Ok(()),
+            Ok(_) => self.directory.read_verdict(),
             Err(Error { kind, message }) => {
                 bail!(Error { kind, message: self.with_real_paths(&message) })
             }

@@ -1,8 +1,12 @@
-//! Decides whether a simulated run has failed only because the simulator refused a call.
+//! Decides whether a simulated run has failed only because the simulator differs from Linux today.
 //!
-//! That is assumed if the failure came before any fault, the failing program had a call refused,
-//! other seeds fail alike, and real nodes pass. Most programs get over a refusal, and a race that
-//! real nodes seldom show is what the simulator is for, so no condition suffices alone.
+//! That is assumed only if the failure came before any fault, and other seeds fail alike. Then:
+//!
+//! - The date is to blame if it is the default one, and the same seeds pass with today's.
+//! - A refused call is to blame if the failing program had one, and real nodes pass.
+//!
+//! Most programs get over a refusal, many seed their random numbers with the time, and a race that
+//! real nodes seldom show is what the simulator is for. So no condition suffices alone.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -14,20 +18,25 @@ use labrys_checker::observer::Observation;
 use labrys_checker::verdict::Verdict;
 use labrys_checker::violation::{Violation, ViolationId};
 use labrys_config::files::write_file;
-use labrys_config::{TestConfig, TestbedKind, interrupt};
+use labrys_config::{TestConfig, interrupt};
 use labrys_history::{History, write_json_lines};
 use labrys_seed::Seed;
 use labrys_simulator::Summary;
 use labrys_simulator::probe::Probes;
 
-use super::{Execution, second_opinion};
-use crate::phases::check_later;
-use crate::recorded::result::{completed_ns, violations};
+use super::Execution;
+use crate::phases::Checked;
 use crate::runner::child::{Message, tell};
+use crate::runner::{Runner, faultless};
+use labrys_recorded::result::{completed_ns, violations};
 
 /// The number of other seeds that must fail alike. A race that shows in half of all seeds does so
 /// once in 1,000 times. Each one costs an execution, but only until the first passes.
 const OTHER_SEEDS: u64 = 10;
+
+/// The number of those that must pass with today's date, besides the run's own. Whatever the rate
+/// of a race, it then fits both conditions less than once in 10,000 times.
+const OTHER_SEEDS_TODAY: u64 = 4;
 
 /// The most calls that a verdict names. A hostile program must not flood it.
 const MAX_CALLS: usize = 10;
@@ -41,45 +50,83 @@ pub(super) struct Failure<'a> {
     pub verdict: &'a Verdict,
 }
 
-/// What is to blame for a [`Failure`].
-pub(super) enum Blame {
-    /// The system. If the run was repeated on real nodes, this describes the outcome.
-    System(Option<String>),
-    /// The simulator. The history now says so, and must be checked again.
-    Simulator,
-}
-
 impl Failure<'_> {
-    /// Finds out what is to blame, which may take further executions.
-    pub fn investigate(&self) -> Result<Blame> {
+    /// Returns whether the simulator is to blame, and if so adds that to the history. It may take
+    /// further executions.
+    pub fn investigate(&self) -> Result<bool> {
         let history = self.execution.directory.read_history()?;
-        let Some(after) = second_opinion::violation_before_faults(&history, self.verdict) else {
-            return Ok(Blame::System(None));
+        let Some(after) = faultless::violation_before_faults(&history, self.verdict) else {
+            return Ok(false);
         };
-        let calls = self.refused_calls(&history, after);
-        if calls.is_empty() {
-            return Ok(Blame::System(None));
+        let observation = match self.blame_date(after)? {
+            Some(wrong_date) => Some(wrong_date),
+            None => self.blame_refused_calls(&history, after)?,
+        };
+        let Some(observation) = observation else { return Ok(false) };
+        self.record(&history, &observation)?;
+        Ok(true)
+    }
+
+    fn blame_date(&self, after: Duration) -> Result<Option<Observation>> {
+        let Some(today) = self.config.with_date_of_today() else { return Ok(None) };
+        let passes_today = |seed: Seed| {
+            let config = TestConfig { seed, ..faultless::without_faults(&today, after) };
+            let verdict = self.verdict_of(&config)?;
+            anyhow::Ok(verdict.is_some_and(|verdict| faultless::has_passed(verdict.validity)))
+        };
+        // Most bugs end here, and most races at the first other seed.
+        if !passes_today(self.config.seed)? {
+            return Ok(None);
         }
-        let mut violations: Vec<_> =
-            Violation::all(self.verdict).into_iter().map(|violation| violation.id).collect();
-        // Most races end at the first seed, and most other bugs on real nodes.
+        let mut violations = self.violations();
+        for number in 0..OTHER_SEEDS {
+            self.keep_recurring(&mut violations, after, number..number + 1)?;
+            if violations.is_empty() {
+                return Ok(None);
+            }
+            if number < OTHER_SEEDS_TODAY && !passes_today(self.other_seed(number))? {
+                return Ok(None);
+            }
+        }
+        Ok(Some(Observation::WrongDate { violations, date: self.config.date.clone() }))
+    }
+
+    fn blame_refused_calls(
+        &self,
+        history: &History,
+        after: Duration,
+    ) -> Result<Option<Observation>> {
+        let calls = self.refused_calls(history, after);
+        if calls.is_empty() {
+            return Ok(None);
+        }
+        // Real nodes could not pass in a time that anybody waits for.
+        let Some(real) = faultless::on_real_nodes(self.config, after) else { return Ok(None) };
         tell(Message::Note(
             "checking whether the simulator is to blame for the failure".to_owned(),
         ));
-        self.keep_recurring(&mut violations, 0..1)?;
+        // Most races end at the first seed, and most other bugs on real nodes.
+        let mut violations = self.violations();
+        self.keep_recurring(&mut violations, after, 0..1)?;
         if violations.is_empty() {
-            return Ok(Blame::System(None));
+            return Ok(None);
         }
-        let opinion = second_opinion::ask_in_full(self.execution, self.config, after);
+        let runner = Runner::new(std::env::current_exe()?);
+        let ran = runner.run_inside(&self.execution.directory, &real, None, &|message| {
+            if let Message::Progress(_) = message {
+                tell(message);
+            }
+        });
         interrupt::check()?;
-        if opinion.has_passed {
-            self.keep_recurring(&mut violations, 1..OTHER_SEEDS)?;
+        if !ran.is_ok_and(|(result, _)| faultless::is_pass(&result)) {
+            return Ok(None);
         }
-        if !opinion.has_passed || violations.is_empty() {
-            return Ok(Blame::System(Some(opinion.sentence)));
-        }
-        self.record(&history, &Observation::SimulatorGap { violations, calls })?;
-        Ok(Blame::Simulator)
+        self.keep_recurring(&mut violations, after, 1..OTHER_SEEDS)?;
+        Ok((!violations.is_empty()).then_some(Observation::SimulatorGap { violations, calls }))
+    }
+
+    fn violations(&self) -> Vec<ViolationId> {
+        Violation::all(self.verdict).into_iter().map(|violation| violation.id).collect()
     }
 
     /// Returns the calls that the failing programs had refused when they failed, `after` this time.
@@ -112,31 +159,40 @@ impl Failure<'_> {
     fn keep_recurring(
         &self,
         violations: &mut Vec<ViolationId>,
+        after: Duration,
         numbers: std::ops::Range<u64>,
     ) -> Result<()> {
         for number in numbers {
             if violations.is_empty() {
                 break;
             }
-            // A campaign file has no room for 64 bits.
-            let seed = Seed(self.config.seed.fork("other seeds").fork_index(number).0 >> 32);
-            let config = TestConfig {
-                seed,
-                ..second_opinion::without_faults(self.config, TestbedKind::Sim)
-            };
-            let mut other = self.execution.again(&config, Probes::default())?;
-            other.supervision.seed = seed.fork("supervisor");
-            // They were chosen for the run's own seed.
-            other.supervision.stalls = None;
-            let checked = other.perform(&|_| ()).and_then(|(_, recorded)| {
-                check_later(&config, self.system, &other.directory, recorded)
-            });
-            interrupt::check()?;
+            let seed = self.other_seed(number);
+            let config = TestConfig { seed, ..faultless::without_faults(self.config, after) };
             // An execution that ends with an error has not failed alike.
-            let found = checked.map_or(Vec::new(), |outcome| Violation::all(&outcome.verdict));
+            let found =
+                self.verdict_of(&config)?.map_or(Vec::new(), |verdict| Violation::all(&verdict));
             violations.retain(|id| found.iter().any(|other| other.id.is_alike(id)));
         }
         Ok(())
+    }
+
+    fn other_seed(&self, number: u64) -> Seed {
+        // A campaign file has no room for 64 bits.
+        Seed(self.config.seed.fork("other seeds").fork_index(number).0 >> 32)
+    }
+
+    /// Executes a variant of the run. Returns `None` if that ends with an error.
+    fn verdict_of(&self, config: &TestConfig) -> Result<Option<Verdict>> {
+        let mut other = self.execution.again(config, Probes::default())?;
+        other.supervision.seed = config.seed.fork("supervisor");
+        other.supervision.date = config.date().context("the run has no date")?;
+        // They were chosen for the run's own course.
+        other.supervision.stalls = None;
+        let checked = other.perform(&|_| ()).and_then(|(_, recorded)| {
+            Checked::later(config, self.system, &other.directory, recorded)
+        });
+        interrupt::check()?;
+        Ok(checked.ok().map(|checked| checked.verdict))
     }
 
     /// Adds an observation to the history, so that a later check comes to the same verdict. It goes

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use labrys_checker::violation::ViolationId;
+use labrys_config::files::write_file;
+use labrys_config::run_directory::RunDirectory;
 use labrys_config::{TestConfig, TestOptions};
 use labrys_sanitize::environment::{LOCALE, LOGGING, OWN_PREFIX, PATHS, RUNTIMES, Variables};
 use labrys_sanitize::secrets;
@@ -29,7 +31,7 @@ pub struct Recording {
     pub(super) stalls: BTreeMap<u64, Stall>,
     pub(super) busy_loops: Option<BTreeMap<String, BusyLoop>>,
     /// The violation after which the run was stopped, if it was.
-    pub(crate) stopped_by: Option<ViolationId>,
+    pub stopped_by: Option<ViolationId>,
     /// Number of times that the run asked whether to stop.
     pub(super) questions: u32,
     /// Checksum of the options, excluding file locations.
@@ -43,7 +45,7 @@ pub struct Recording {
     digest: u64,
     history_crc32c: u32,
     /// How a repetition differed from the run, if it did.
-    pub(super) difference: Option<String>,
+    pub difference: Option<String>,
 }
 
 /// What can make two runs with the same options differ.
@@ -62,7 +64,8 @@ struct Inputs {
 
 /// How a run relates to an earlier one with the same options.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Comparison {
+pub enum Comparison {
+    /// It has the same system calls and the same history.
     Identical,
     /// Its inputs differ.
     Changed,
@@ -103,7 +106,13 @@ impl Recording {
         })
     }
 
-    pub(super) fn has_options_of(&self, config: &TestConfig) -> bool {
+    /// Writes it into the directory of its run.
+    pub fn write(&self, run: &RunDirectory) -> Result<()> {
+        write_file(&run.recording(), serde_json::to_vec(self)?)
+    }
+
+    /// Returns whether the recorded run had this configuration.
+    pub fn has_options_of(&self, config: &TestConfig) -> bool {
         self.options_crc32c == options_crc32c(config.to_options())
     }
 
@@ -167,7 +176,7 @@ impl Recording {
 
     /// Compares this run with an earlier one that has the same options. Also returns the result in
     /// words.
-    pub(super) fn compare(&self, earlier: &Recording) -> (Comparison, Message) {
+    pub fn compare(&self, earlier: &Recording) -> (Comparison, Message) {
         let has_same_history = self.history_crc32c == earlier.history_crc32c;
         let is_identical = has_same_history && self.digest == earlier.digest;
         let mut changes = self.inputs.changes_since(&earlier.inputs, !is_identical);

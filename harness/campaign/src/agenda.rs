@@ -1,22 +1,21 @@
-//! [`Schedule`]: which run of a campaign starts next, how many run at a time, and when they stop.
+//! [`Agenda`]: which run of a campaign starts next, how many run at a time, and when they stop.
 //!
-//! A gate gives turns to the schedules of its campaigns. A series has one campaign, which gets all
-//! turns.
+//! [`take_turns`] is the loop of a gate, which has an agenda for each campaign, and of a series,
+//! which has one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use labrys_checker::verdict::Validity;
+use labrys_config::date::RUNS_PER_GATE;
 use labrys_config::{TestOptions, interrupt};
+use labrys_recorded::result::RunResult;
 use labrys_run::parallel::{in_parallel, job_count};
-use labrys_run::recorded::result::RunResult;
-use labrys_run::runner::RunRequest;
 
-use crate::gate::RUNS_PER_GATE;
-use crate::{Seeds, Series};
+use crate::{Seeds, Series, is_sweep};
 
 /// After this many consecutive runs without a verdict, the environment is considered broken. A
 /// single error may be transient.
@@ -57,7 +56,7 @@ impl Policy {
     }
 }
 
-/// One run of a schedule.
+/// One run of an agenda.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Slot {
     pub seed: u64,
@@ -70,12 +69,12 @@ pub struct Slot {
 impl Slot {
     /// Returns the options of this run, given those of its campaign.
     pub fn options(self, campaign: &TestOptions) -> TestOptions {
-        if self.follows_sweep { campaign.clone().after_sweep() } else { campaign.clone() }
+        if self.follows_sweep { campaign.clone().with_scheduled_faults() } else { campaign.clone() }
     }
 }
 
 /// The runs of one campaign that have not started yet.
-pub struct Schedule {
+pub struct Agenda {
     seeds: Seeds,
     policy: Policy,
     /// The number of concurrent runs.
@@ -92,10 +91,10 @@ pub struct Schedule {
     is_stopped: Arc<AtomicBool>,
 }
 
-impl Schedule {
-    /// Returns the schedule of `series` on `jobs` threads. Its budget begins now.
-    pub fn new(series: &Series, jobs: u64) -> Schedule {
-        Schedule {
+impl Agenda {
+    /// Returns the agenda of `series` on `jobs` threads. Its budget begins now.
+    pub fn new(series: &Series, jobs: u64) -> Agenda {
+        Agenda {
             seeds: series.seeds.clone(),
             policy: series.policy(),
             jobs,
@@ -108,15 +107,15 @@ impl Schedule {
         }
     }
 
-    /// Like [`Schedule::new`], with the sweep and the number of jobs that suit `request`.
-    pub fn of(request: &RunRequest, series: &Series) -> Schedule {
-        let sweep_seed = if request.is_sweep() { series.seeds.clone().next() } else { None };
-        Schedule { sweep_seed, ..Schedule::new(series, jobs_for(&request.options, series.jobs)) }
+    /// Like [`Agenda::new`], with the sweep and the number of jobs that suit `options`.
+    pub fn of(options: &TestOptions, series: &Series) -> Agenda {
+        let sweep_seed = if is_sweep(options) { series.seeds.clone().next() } else { None };
+        Agenda { sweep_seed, ..Agenda::new(series, jobs_for(options, series.jobs)) }
     }
 
-    /// Returns the schedule for a campaign of a gate, in which every Nth seed is for real nodes.
-    pub fn in_gate(self, real_every: u64) -> Schedule {
-        Schedule { policy: Policy::Gate, real_every, ..self }
+    /// Returns the agenda for a campaign of a gate, in which every Nth seed is for real nodes.
+    pub fn in_gate(self, real_every: u64) -> Agenda {
+        Agenda { policy: Policy::Gate, real_every, ..self }
     }
 
     pub fn jobs(&self) -> u64 {
@@ -201,12 +200,10 @@ impl Schedule {
     }
 
     /// Takes turns until no further run starts.
-    pub fn finish(mut self, perform: impl Fn(Slot) -> RunResult + Sync) -> Vec<RunResult> {
-        let mut runs = Vec::new();
-        while self.wants_turn() {
-            runs.extend(self.take_turn(u64::MAX, &perform));
-        }
-        runs
+    pub fn finish(self, perform: impl Fn(Slot) -> RunResult + Sync) -> Vec<RunResult> {
+        let mut alone = Alone { agenda: self, perform, runs: Vec::new() };
+        take_turns(&mut alone);
+        alone.runs
     }
 
     /// Removes all runs, for workers to perform. The number of seeds must be limited.
@@ -226,6 +223,71 @@ impl Schedule {
             self.is_stopped.store(true, Relaxed);
         }
         self.is_stopped.fetch_or(self.policy.stops_at(run), Relaxed);
+    }
+}
+
+/// Campaigns that share a machine.
+pub trait Campaigns {
+    /// Returns the agenda of each.
+    fn agendas(&self) -> Vec<&Agenda>;
+
+    /// Performs the next runs of the campaign with this index.
+    fn take_turn(&mut self, index: usize) -> Vec<RunResult>;
+
+    /// Takes over the results of a turn, which may need further runs.
+    fn record(&mut self, index: usize, runs: Vec<RunResult>);
+}
+
+/// Gives turns to `campaigns` until none wants one.
+///
+/// Each gets one before any is recorded, because that may be slow. After that, the campaign that
+/// has used the least time goes next.
+pub fn take_turns(campaigns: &mut impl Campaigns) {
+    fn timed<T>(spent: &mut Duration, work: impl FnOnce() -> T) -> T {
+        let started = Instant::now();
+        let result = work();
+        *spent += started.elapsed();
+        result
+    }
+    let mut spent = vec![Duration::ZERO; campaigns.agendas().len()];
+    let mut first_turns = Vec::new();
+    for (index, spent) in spent.iter_mut().enumerate() {
+        if campaigns.agendas()[index].wants_turn() {
+            first_turns.push((index, timed(spent, || campaigns.take_turn(index))));
+        }
+    }
+    for (index, runs) in first_turns {
+        timed(&mut spent[index], || campaigns.record(index, runs));
+    }
+    loop {
+        let agendas = campaigns.agendas();
+        let waiting = (0..agendas.len()).filter(|index| agendas[*index].wants_turn());
+        let Some(index) = waiting.min_by_key(|index| spent[*index]) else { return };
+        timed(&mut spent[index], || {
+            let runs = campaigns.take_turn(index);
+            campaigns.record(index, runs);
+        });
+    }
+}
+
+/// A campaign that has the machine to itself, and so needs no short turns.
+struct Alone<F> {
+    agenda: Agenda,
+    perform: F,
+    runs: Vec<RunResult>,
+}
+
+impl<F: Fn(Slot) -> RunResult + Sync> Campaigns for Alone<F> {
+    fn agendas(&self) -> Vec<&Agenda> {
+        vec![&self.agenda]
+    }
+
+    fn take_turn(&mut self, _: usize) -> Vec<RunResult> {
+        self.agenda.take_turn(u64::MAX, &self.perform)
+    }
+
+    fn record(&mut self, _: usize, runs: Vec<RunResult>) {
+        self.runs.extend(runs);
     }
 }
 
@@ -249,11 +311,11 @@ mod tests {
     /// Returns the seeds of each turn of nine seeds, of which the first is a sweep.
     fn turns(real_every: u64, max_seeds: u64) -> Vec<Vec<u64>> {
         let series = Series::of(Seeds::consecutive(0, Some(9), Shard::default()).unwrap());
-        let mut schedule =
-            Schedule { sweep_seed: Some(0), ..Schedule::new(&series, 3) }.in_gate(real_every);
+        let mut agenda =
+            Agenda { sweep_seed: Some(0), ..Agenda::new(&series, 3) }.in_gate(real_every);
         let mut turns = Vec::new();
-        while schedule.wants_turn() {
-            let runs = schedule.take_turn(max_seeds, |Slot { seed, follows_sweep, .. }| {
+        while agenda.wants_turn() {
+            let runs = agenda.take_turn(max_seeds, |Slot { seed, follows_sweep, .. }| {
                 assert_eq!(follows_sweep, seed > 0);
                 RunResult { seed, validity: Some(Validity::Valid), ..RunResult::default() }
             });

@@ -12,7 +12,7 @@ use labrys_config::run_directory::RunDirectory;
 use labrys_reports::ViolationSummary;
 use labrys_stored::Format;
 
-use crate::recorded::runs::{node_logs, read_json, read_text, read_verdict};
+use crate::runs::{node_logs, read_json, read_text, read_verdict};
 
 /// Reads the verdicts of a run's controls without clock steps, if it has any.
 fn steady_verdicts(run: &RunDirectory) -> Option<Vec<Verdict>> {
@@ -27,6 +27,10 @@ fn steady_verdicts(run: &RunDirectory) -> Option<Vec<Verdict>> {
 pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<ViolationSummary> {
     let verdict = read_verdict(directory).filter(|verdict| verdict.validity != Validity::Valid);
     let Some(verdict) = verdict else { return Vec::new() };
+    // The violation of a follow-up is in another run, which has a directory of its own.
+    if directory.has_first_run() && verdict.validity == Validity::Invalid {
+        return Vec::new();
+    }
     // If the run was copied from another machine, the system's directory may be missing. No bug is
     // known then.
     let bugs = bugs::known(&config.system).unwrap_or_default();

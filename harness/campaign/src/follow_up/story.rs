@@ -37,7 +37,7 @@ pub fn probes(subject: &Subject<'_>) -> Probes {
 }
 
 /// Writes the story and the list of steps into `run`, whose nodes have these names.
-pub fn write_story(
+pub fn write(
     run: &RunDirectory,
     subject: &Subject<'_>,
     effects: &[Effect],

@@ -15,10 +15,10 @@ use std::ops::{ControlFlow, Range};
 use std::path::PathBuf;
 
 use anyhow::Result;
-use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity};
+use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::{RecordedViolation, TestConfig, interrupt};
+use labrys_recorded::result::RunResult;
 use labrys_run::parallel::{in_parallel, job_count};
-use labrys_run::recorded::result::{FIXED, RunResult};
 use labrys_run::runner::{Experiment, Listener, Message};
 
 use crate::shrink::reseeded;
@@ -81,16 +81,15 @@ pub enum Conclusion {
 }
 
 impl Conclusion {
-    /// Returns the check for the verdict of the replay, whose own history has no violation.
-    pub fn check(&self) -> CheckVerdict {
-        let (validity, reason) = match self {
+    /// Returns the verdict of the check, and its reason.
+    pub fn verdict(&self) -> (Validity, String) {
+        match self {
             Conclusion::Fixed(numbers) => (Validity::Valid, numbers.clone()),
             Conclusion::Undecided(kind, why) => {
                 (Validity::Unknown(*kind), format!("not shown to be fixed: {why}"))
             }
-            Conclusion::Failed(what, _) => (Validity::Unknown(UnknownKind::Suspect), what.clone()),
-        };
-        CheckVerdict::new(FIXED, validity, reason, Vec::new())
+            Conclusion::Failed(what, _) => (Validity::Invalid, what.clone()),
+        }
     }
 }
 

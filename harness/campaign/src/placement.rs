@@ -12,7 +12,7 @@ use labrys_run::swarm::tables::TIME_LIMIT_BOUNDS;
 pub(crate) fn on_real_nodes(options: &TestOptions) -> Option<TestConfig> {
     let is_slow =
         options.link_latency.max(options.sync_latency).is_some_and(|latency| !latency.is_zero());
-    let needs_virtual_time = is_slow || options.date.as_ref().is_some_and(|date| !date.is_empty());
+    let needs_virtual_time = is_slow || options.has_other_date();
     if !options.capabilities().replays || options.violation.is_some() || needs_virtual_time {
         return None;
     }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use labrys_checker::verdict::CheckVerdict;
+use labrys_checker::verdict::{CheckVerdict, Verdict};
 use labrys_config::TestbedKind;
 use labrys_run::runner::Original;
 use tempfile::TempDir;
@@ -61,7 +61,7 @@ fn verify(
     let original = Original { options, directory: None, is_same_test: true, is_elsewhere: false };
     let request = RunRequest::default().related(&config, Purpose::Replay(Box::new(original)));
     let count = AtomicU64::new(0);
-    let perform = |request: &RunRequest, _: Listener<'_>| {
+    let perform = |request: &RunRequest, _: Caller<'_>| {
         fake_run(request, outcome(request, count.fetch_add(1, Ordering::Relaxed)))
     };
     let violation = RecordedViolation {
@@ -70,22 +70,17 @@ fn verify(
         failed: runs_before,
         runs: runs_before,
     };
-    let replay =
-        Replay { request: &request, config: &config, perform: &perform, listener: &|_| () };
-    let passed = perform(&request, &|_| ());
-    assert!(
-        labrys_run::recorded::result::await_other_runs(
-            &passed.directory().unwrap(),
-            &passed,
-            FIXED,
-            "only the replay has passed"
-        )
-        .unwrap()
-    );
-    let pending =
-        RunResult { validity: Some(Validity::Unknown(UnknownKind::Interrupted)), ..passed };
-    expect(&pending, Validity::Unknown(UnknownKind::Interrupted), "");
-    (replay.verify(violation, pending).unwrap(), out)
+    let caller = Caller::new(&|_| ());
+    let check = FixCheck { request: &request, config: &config, perform: &perform, caller };
+    let replay = perform(&request, caller).directory().unwrap();
+    let pending = Pending::of(FollowUp::Fix, &replay).unwrap();
+    let directory = pending.directory.clone();
+    let unfinished = directory.read_verdict().unwrap().validity;
+    assert_eq!(unfinished, Validity::Unknown(UnknownKind::Interrupted));
+    let result = check.decide(violation, pending).unwrap();
+    assert_eq!(Some(directory.read_verdict().unwrap().validity), result.validity);
+    assert_eq!(directory.first_run().read_verdict().unwrap().validity, Validity::Valid);
+    (result, out)
 }
 
 fn expect(result: &RunResult, validity: Validity, words: &str) {
@@ -107,14 +102,15 @@ fn an_unknown_rate_is_measured_with_the_old_system() {
 fn runs_whose_faults_meet_no_operation_are_replaced() {
     let passed = AtomicU64::new(0);
     let (result, _out) = verify(8, |_, number| {
-        if number.is_multiple_of(2) {
+        // The replay is the first to pass.
+        if number % 2 == 1 {
             return Outcome::Misses;
         }
         passed.fetch_add(1, Ordering::Relaxed);
         Outcome::Passes
     });
     expect(&result, Validity::Valid, "in 0 of 30 now");
-    assert_eq!(passed.into_inner(), 30);
+    assert_eq!(passed.into_inner(), 31);
 }
 
 #[test]

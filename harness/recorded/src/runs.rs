@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use labrys_checker::observer::applied_faults;
-use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
+use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_config::error::usage;
 use labrys_config::files::{check_own_file, from_here, write_file, write_own_file};
 use labrys_config::run_directory::RunDirectory;
@@ -26,8 +26,8 @@ use labrys_stored::Format;
 use serde::de::DeserializeOwned;
 use walkdir::WalkDir;
 
-use crate::recorded::result::{RunResult, first_violation};
-use crate::recorded::violations;
+use crate::result::RunResult;
+use crate::violations;
 
 /// The summary of a run, relative to its directory.
 pub const SUMMARY: &str = "report/summary.json";
@@ -93,10 +93,10 @@ impl<'a> RecordedRun<'a> {
 
     /// Writes its report. An error must not hide a violation, so an invalid run is then left
     /// without a report, which its summary says.
-    fn write_report_if_possible(&self) -> Result<()> {
+    pub fn write_report_if_possible(&self) -> Result<()> {
         match self.write_report() {
             Err(_) if self.verdict.validity == Validity::Invalid => {
-                // These would show an earlier verdict.
+                // These would show an earlier state.
                 let _ = fs::remove_file(self.page());
                 let _ = fs::remove_file(self.directory.path().join(SUMMARY));
                 Ok(())
@@ -107,38 +107,8 @@ impl<'a> RecordedRun<'a> {
 
     /// Returns its outcome.
     pub fn result(&self) -> RunResult {
-        let (detected_ns, detected_by) = first_violation(&self.history, &self.verdict).unzip();
-        RunResult {
-            run_directory: Some(self.directory.path().to_owned()),
-            detected_after_s: detected_ns.map(|time_ns| time_ns as f64 / 1e9),
-            detected_by,
-            ..RunResult::of_verdict(self.config, &self.verdict)
-        }
+        RunResult::of_history(self.config, self.directory, &self.verdict, &self.history)
     }
-}
-
-/// Adds a `check` that other runs have decided to the verdict and the report of a run that has
-/// `passed` all others.
-pub fn conclude(
-    config: &TestConfig,
-    directory: &RunDirectory,
-    passed: Verdict,
-    check: CheckVerdict,
-) -> Result<RunResult> {
-    let mut verdict = Verdict { validity: check.validity, ..passed };
-    verdict.checks.push(check);
-    if let Err(error) = directory.write_verdict(&verdict) {
-        if verdict.validity != Validity::Invalid {
-            return Err(error);
-        }
-        // The earlier verdict would hide the violation.
-        fs::remove_file(directory.verdict())?;
-        let run_directory = Some(directory.path().to_owned());
-        return Ok(RunResult { run_directory, ..RunResult::of_verdict(config, &verdict) });
-    }
-    let run = RecordedRun::read(config, directory)?;
-    run.write_report_if_possible()?;
-    Ok(run.result())
 }
 
 /// Returns the description of a recorded run, without its logs.
@@ -366,7 +336,10 @@ pub fn read_json<T: DeserializeOwned>(file: &Path) -> Option<T> {
 
 /// Reads the verdict of a run for an index, like [`read_json`].
 pub fn read_verdict(run: &RunDirectory) -> Option<Verdict> {
-    Format::Verdict.read(read_text(&run.verdict())?.as_bytes()).ok()
+    if run.verdict().is_symlink() || run.first_run().verdict().is_symlink() {
+        return None;
+    }
+    run.read_verdict().ok()
 }
 
 /// Reads a file, unless it is a link or a special file.

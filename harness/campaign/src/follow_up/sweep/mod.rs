@@ -4,8 +4,8 @@
 //! A first run has no faults, and its messages give the *points*. Further runs try them in
 //! *batches*, which share one start of the system. A batch ends at its first violation. The point
 //! that caused it is then found and tried alone, so that the run which is reported has a single
-//! fault. If the violation is known, the rest go to another batch. Only the first run and those
-//! that are reported are kept.
+//! fault. If the violation is known, the rest go to another batch. Only the first run, in the
+//! sweep's own directory, and those that are reported are kept.
 //!
 //! A point counts as tried only after a wait for late harm in which no other fault fires, because
 //! any fault could erase that harm. If the wait is long, it is most of a point's cost. The batches
@@ -25,24 +25,27 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use labrys_checker::coverage::{self, Coverage, Gap};
 use labrys_checker::observer::{Observation, applied_faults, observations};
-use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
+use labrys_checker::verdict::{Anomaly, UnknownKind, Validity, Verdict};
 use labrys_checker::violation::{Violation, ViolationId};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::shard::Shard;
-use labrys_config::{Sweep, TestConfig, interrupt};
+use labrys_config::{Sweep, TestConfig, TestOptions, interrupt};
 use labrys_faults::types::SweepPoint;
 use labrys_history::History;
-use labrys_run::faults::stall_time;
-use labrys_run::parallel::job_count;
-use labrys_run::recorded::result::{
-    RunResult, SWEEP, SweepProgress, UndecidedCheck, completed_ns, verdict_awaiting, violations,
+use labrys_import::FollowUp;
+use labrys_recorded::result::{
+    RunResult, SWEEP, SweepProgress, UndecidedCheck, completed_ns, violations,
 };
-use labrys_run::recorded::runs;
+use labrys_recorded::runs;
+use labrys_run::parallel::job_count;
 use labrys_run::runner::{
-    Experiment, Listener, Message, Purpose, RunRequest, Until, unless_invalid,
+    Experiment, Listener, Message, Purpose, RunRequest, Runner, Until, configure,
 };
 use labrys_seed::Seed;
 use labrys_sort::SharedSort as _;
+
+use super::directory::{self, FirstRun, Pending};
+use super::{Caller, Finished};
 
 /// Number of points in the first batches. Each batch pays for a start, which favours large ones.
 /// But most bugs show at the first points, and the other jobs' batches are then wasted.
@@ -78,19 +81,36 @@ impl Default for SweepLimits {
     }
 }
 
+/// Returns whether these options ask for a whole sweep rather than one run.
+pub fn is_sweep(options: &TestOptions) -> bool {
+    options.violation.is_none()
+        && configure(options, Seed(0)).is_ok_and(|(config, _)| config.sweep == Sweep::WHOLE)
+}
+
+/// Leaves a list of points undecided if a violation, which may have a waiver, has ended it.
+pub(crate) fn doubt_later_points(config: &TestConfig, result: &mut RunResult) {
+    let follows_fault =
+        |violation: &Violation| violation.id.anomaly != Some(Anomaly::TestFailsWithoutFaults);
+    if config.sweep.points().len() > 1 && result.violates.iter().any(follows_fault) {
+        result.add_undecided(
+            SWEEP,
+            UnknownKind::NothingTested,
+            "a list of points ends at its first violation. Give that point a campaign of its own",
+        );
+    }
+}
+
 /// Makes the runs of one sweep.
-pub struct Sweeper<'a> {
+pub(crate) struct Sweeper<'a> {
+    pub runner: &'a Runner,
     /// The request of the first run.
     pub request: &'a RunRequest,
     /// The configuration of the first run.
     pub config: &'a TestConfig,
     /// The part of the sweep to perform.
     pub limits: &'a SweepLimits,
-    /// Performs a single run, without a sweep or the verification of a fix. The run is interrupted
-    /// at the given time.
-    pub perform: &'a (dyn Fn(&RunRequest, Option<Instant>, Listener<'_>) -> RunResult + Sync),
-    /// Receives the progress, and the messages of the runs.
-    pub listener: Listener<'a>,
+    /// Who gets the progress, the messages of the runs, and the verdict of one that ends the sweep.
+    pub caller: Caller<'a>,
 }
 
 /// What the runs have shown so far.
@@ -154,30 +174,67 @@ impl Sweeper<'_> {
     /// Performs a whole sweep, or one of a list of points. Returns the result of the worst run,
     /// with the violations of all.
     pub fn sweep(&self) -> Result<RunResult> {
-        let first = (self.perform)(self.request, None, self.listener);
-        let Ok(directory) = first.directory() else { return Ok(first) };
-        if self.config.sweep != Sweep::WHOLE {
+        let announce = |run: &RunResult| self.announce_if_final(run);
+        let caller = Caller { announce: &announce, ..self.caller };
+        let Sweeper { runner, request, config, .. } = *self;
+        if config.sweep != Sweep::WHOLE {
+            let first = Finished::perform(runner, request, config, caller)?.explain()?;
+            let Ok(directory) = first.directory() else { return Ok(first) };
             return self.finish_list(first, &directory);
         }
-        let passed = verdict_awaiting(&directory, SWEEP)?;
         let mut state = State::default();
-        if passed.is_none() {
-            state.undecided.clone_from(&first.undecided);
-            state.reported.push(first.clone());
-            if !self.goes_on(&state)
-                || first.violates.iter().any(|violation| violation.id.is_bare_exit_code())
-            {
-                let kind = UnknownKind::NothingTested;
-                state.undecided.push(UndecidedCheck::new(SWEEP, kind, "no point was tried"));
-                return Ok(RunResult {
-                    undecided: state.undecided,
-                    sweep: Some(SweepProgress::default()),
-                    ..first
-                });
+        let first = match directory::begin(FollowUp::Sweep, runner, request, config, caller)? {
+            FirstRun::Passed(pending) => {
+                let swept = self.try_all(&pending.directory, &mut state);
+                return self.end(swept, Some(*pending), state);
             }
+            FirstRun::Other(first) => *first,
+        };
+        // It has ended before it listed anything.
+        let Ok(directory) = first.directory() else { return Ok(first) };
+        state.undecided.clone_from(&first.undecided);
+        state.reported.push(first.clone());
+        if !self.goes_on(&state)
+            || first.violates.iter().any(|violation| violation.id.is_bare_exit_code())
+        {
+            let kind = UnknownKind::NothingTested;
+            state.undecided.push(UndecidedCheck::new(SWEEP, kind, "no point was tried"));
+            return Ok(RunResult {
+                undecided: state.undecided,
+                sweep: Some(SweepProgress::default()),
+                ..first
+            });
         }
         let swept = self.try_all(&directory, &mut state);
-        self.end(swept, &directory, passed, state)
+        self.end(swept, None, state)
+    }
+
+    /// Only a run that ends the sweep has the verdict of the whole.
+    fn announce_if_final(&self, run: &RunResult) {
+        if self.is_final(run) {
+            (self.caller.announce)(run);
+        }
+    }
+
+    /// Performs a further run, which is interrupted at `deadline`.
+    fn perform(
+        &self,
+        request: &RunRequest,
+        deadline: Option<Instant>,
+        listener: Listener<'_>,
+    ) -> RunResult {
+        let caller = Caller {
+            announce: &|run| self.announce_if_final(run),
+            deadline: self.caller.deadline.into_iter().chain(deadline).min(),
+            // The sweep itself tells the user of a violation.
+            knows_violation: true,
+            ..Caller::new(listener)
+        };
+        let perform = || {
+            let (config, _) = request.configure()?;
+            Finished::perform(self.runner, request, &config, caller)?.explain()
+        };
+        perform().unwrap_or_else(|error| RunResult::failed(self.config.seed.0, &error))
     }
 
     /// Tries the rest of a list of points, if a known violation has ended its `first` run.
@@ -203,7 +260,7 @@ impl Sweeper<'_> {
         state.tried += state.screened.drain(..).count() as u64;
         state.verdicts.push(directory.read_verdict()?);
         let swept = self.try_rest(directory, &mut state);
-        self.end(swept, directory, None, state)
+        self.end(swept, None, state)
     }
 
     /// Returns the result of a sweep whose points have been `swept`. An error must not hide a
@@ -211,28 +268,22 @@ impl Sweeper<'_> {
     fn end(
         &self,
         swept: Result<()>,
-        first: &RunDirectory,
-        passed: Option<Verdict>,
+        pending: Option<Pending>,
         mut state: State,
     ) -> Result<RunResult> {
         state.has_error = swept.is_err();
         let validity =
             state.reported.iter().filter_map(|run| run.validity).max().unwrap_or(Validity::Valid);
-        unless_invalid(validity, swept, self.listener)?;
-        self.conclude(first, passed, &state)
+        self.caller.unless_invalid(validity, swept)?;
+        self.conclude(pending, &state)
     }
 
-    /// Completes the verdict of the `first` run if that has `passed`, and returns the result of the
-    /// sweep.
-    fn conclude(
-        &self,
-        first: &RunDirectory,
-        passed: Option<Verdict>,
-        state: &State,
-    ) -> Result<RunResult> {
-        let check = self.check(state);
-        let concluded = passed.map(|passed| {
-            runs::conclude(self.config, first, self.summed_up(passed, state), check.clone())
+    /// Writes the verdict of the sweep if its first run has passed, and returns its result.
+    fn conclude(&self, pending: Option<Pending>, state: &State) -> Result<RunResult> {
+        let (validity, reason) = self.verdict(state);
+        let concluded = pending.map(|mut pending| {
+            self.add_coverage(&mut pending.verdict, state);
+            pending.conclude(self.config, validity, reason.clone())
         });
         let mut result = match state
             .reported
@@ -252,14 +303,15 @@ impl Sweeper<'_> {
         result.undecided = state.undecided.clone();
         if result.is(Validity::Invalid) {
             // No report has the gaps of such a sweep, but waivers may let it pass a gate.
-            let summed_up = self.summed_up(Verdict::of(Vec::new()), state);
-            result.not_covered = RunResult::of_verdict(self.config, &summed_up).not_covered;
-            if self.why_undecided(state).is_some() {
-                result.undecided.extend(UndecidedCheck::of(&check));
+            let mut covered = Verdict::of(Vec::new());
+            self.add_coverage(&mut covered, state);
+            result.not_covered = RunResult::of_verdict(self.config, &covered).not_covered;
+            if let Some((kind, _)) = self.why_undecided(state) {
+                result.add_undecided(SWEEP, kind, &reason);
             }
         }
         if let Err(error) = result.directory().and_then(|run| run.make_latest()) {
-            (self.listener)(Message::Warning(format!("{error:#}")));
+            self.caller.warn(format!("{error:#}"));
         }
         Ok(RunResult { sweep: Some(state.swept()), shown_in: state.shown_in(), ..result })
     }
@@ -289,7 +341,7 @@ impl Sweeper<'_> {
                 .cloned(),
         );
         fs::write(
-            first.path().join("points.txt"),
+            first.points(),
             state.pending.iter().map(|point| format!("{point}\n")).collect::<String>(),
         )?;
         self.try_rest(first, state)
@@ -371,8 +423,7 @@ impl Sweeper<'_> {
 
     fn request_for(&self, points: &[SweepPoint], out: PathBuf, purpose: Purpose) -> RunRequest {
         let request = self.request.related(&TestConfig { out, ..self.config_for(points) }, purpose);
-        // The sweep itself tells the user of a violation.
-        RunRequest { until: Until::NewViolation, is_repetition: true, ..request }
+        RunRequest { until: Until::NewViolation, ..request }
     }
 
     /// Counts the points of a batch that its `history` has reached. Returns those that have fired,
@@ -480,7 +531,7 @@ impl Sweeper<'_> {
         // Accept a different violation if it also ends the sweep. An error's text often depends on
         // data that earlier points left behind.
         let shows = |run: &RunResult| shows(run) || self.is_final(run);
-        let note = |text| (self.listener)(Message::Note(text));
+        let note = |text: String| self.caller.note(text);
         let confirm = |points: &[SweepPoint]| {
             if let [point] = points {
                 note(format!("trying alone: {point}"));
@@ -546,13 +597,13 @@ impl Sweeper<'_> {
         }
         let listener = |message| {
             if let Message::Progress(_) | Message::Warning(_) = message {
-                (self.listener)(message)
+                (self.caller.listener)(message)
             }
         };
         // One point may overrun the budget, so that its violation gets a run that replays.
         let deadline = if points.len() == 1 { None } else { self.limits.deadline };
         let request = self.request_for(points, out.to_owned(), purpose);
-        let run = (self.perform)(&request, deadline, &listener);
+        let run = self.perform(&request, deadline, &listener);
         if shows(&run) {
             return Ok(Some(run));
         }
@@ -594,14 +645,16 @@ impl Sweeper<'_> {
         }
     }
 
-    /// Returns the check for the verdict of the first run, whose own history has no violation.
-    fn check(&self, state: &State) -> CheckVerdict {
+    /// Returns the verdict of the sweep, and its reason.
+    fn verdict(&self, state: &State) -> (Validity, String) {
         let swept = state.swept();
         let Shard { number, count } = self.limits.shard;
-        let (validity, reason) = match (state.reported.last(), self.why_undecided(state)) {
+        let worst = state.reported.iter().max_by_key(|run| run.validity);
+        match (worst, self.why_undecided(state)) {
             (Some(run), why) => {
                 let (kind, why) = why.unwrap_or((UnknownKind::Suspect, "not all have passed"));
-                (Validity::Unknown(kind), format!("{swept}; {why}. Another run is {run}"))
+                let validity = run.validity_or_unknown().max(Validity::Unknown(kind));
+                (validity, format!("{swept}; {why}. Another run is {run}"))
             }
             (None, Some((kind, why))) if state.has_points => {
                 (Validity::Unknown(kind), format!("{swept}; {why}"))
@@ -611,12 +664,11 @@ impl Sweeper<'_> {
                 (Validity::Valid, format!("shard {number}/{count}: {swept}"))
             }
             (None, None) => (Validity::Valid, swept.to_string()),
-        };
-        CheckVerdict::new(SWEEP, validity, reason, Vec::new())
+        }
     }
 
     /// Adds what the batches have covered, excused and assumed to the `verdict` of the first run.
-    fn summed_up(&self, mut verdict: Verdict, state: &State) -> Verdict {
+    fn add_coverage(&self, verdict: &mut Verdict, state: &State) {
         let Coverage { faults, excused_errors, late_passes, gaps, .. } =
             verdict.coverage.get_or_insert_default();
         let mut swept = state.swept();
@@ -638,7 +690,7 @@ impl Sweeper<'_> {
                 group.name
             ));
         }
-        let stall = humantime::format_duration(stall_time(self.config));
+        let stall = humantime::format_duration(self.config.stall_time());
         not_checked(format!("timeouts of {stall} or more (stalls grow with --failover-time)"));
         if self.config.has_finally() {
             let wait = humantime::format_duration(self.config.late_work_timeout());
@@ -656,7 +708,6 @@ impl Sweeper<'_> {
                 verdict.assumptions.push(assumption.clone());
             }
         }
-        verdict
     }
 }
 

@@ -1,4 +1,4 @@
-//! Verifies a fix by replaying a recorded violation. A replay that passes is valid only once
+//! The check of a fix. It begins with a replay of the recorded violation, and is valid only once
 //! [`Variations`] have shown that the violation is gone.
 
 #[cfg(test)]
@@ -9,18 +9,19 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use anyhow::Result;
-use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity, Verdict};
+use labrys_checker::verdict::{CheckVerdict, UnknownKind, Validity};
 use labrys_config::files::write_file;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{RecordedViolation, Sweep, TestConfig, TestOptions};
 use labrys_history::EventKind;
-use labrys_run::recorded::result::{FIXED, RunResult, SWEEP, verdict_awaiting};
-use labrys_run::recorded::runs;
-use labrys_run::runner::{
-    Experiment, Listener, Message, Perform, Purpose, RunRequest, configure, unless_invalid,
-};
+use labrys_import::FollowUp;
+use labrys_recorded::result::{FIXED, RunResult, SWEEP};
+use labrys_recorded::runs;
+use labrys_run::runner::{Experiment, Purpose, RunRequest, Runner, configure};
 
 use self::variations::{Baseline, Conclusion, Variations};
+use super::Caller;
+use super::directory::{self, FirstRun, Pending};
 use crate::shrink::{with_faults, with_faults_of};
 
 /// Minimum number of invocations in the original run for a function to be expected in the replay. A
@@ -41,75 +42,87 @@ pub(crate) fn doubt_fix_if_preempted(violation: &RecordedViolation, result: &mut
     }
 }
 
-/// A run that has replayed a violation.
-pub(crate) struct Replay<'a> {
+/// Performs a further run, or a sweep.
+pub(crate) type Perform<'a> = &'a (dyn Fn(&RunRequest, Caller<'_>) -> RunResult + Sync);
+
+/// Decides whether a violation is fixed.
+pub(crate) struct FixCheck<'a> {
+    /// The request of the replay.
     pub request: &'a RunRequest,
     pub config: &'a TestConfig,
-    /// Performs further runs.
     pub perform: Perform<'a>,
-    pub listener: Listener<'a>,
+    pub caller: Caller<'a>,
 }
 
-impl Replay<'_> {
-    /// Decides whether `violation` is fixed. Returns the result of an invalid variation if there is
-    /// one, and otherwise that of the replay, with the conclusion added.
-    pub fn verify(&self, violation: RecordedViolation, result: RunResult) -> Result<RunResult> {
-        let mut result = self.decide(violation.clone(), result)?;
-        doubt_fix_if_preempted(&violation, &mut result);
+impl FixCheck<'_> {
+    /// Replays `violation`. Returns the result of the first run that is invalid, if there is one,
+    /// and otherwise that of the whole check.
+    pub fn check(&self, runner: &Runner, violation: &RecordedViolation) -> Result<RunResult> {
+        let FixCheck { request, config, caller, .. } = *self;
+        let mut result = match directory::begin(FollowUp::Fix, runner, request, config, caller)? {
+            FirstRun::Passed(pending) => self.decide(violation.clone(), *pending)?,
+            FirstRun::Other(mut replay) => {
+                super::sweep::doubt_later_points(config, &mut replay);
+                *replay
+            }
+        };
+        doubt_fix_if_preempted(violation, &mut result);
         Ok(result)
     }
 
-    fn decide(&self, violation: RecordedViolation, result: RunResult) -> Result<RunResult> {
-        if !result.is_unknown() {
-            return Ok(result);
-        }
-        let replay = result.directory()?;
-        let Some(mut passed) = verdict_awaiting(&replay, FIXED)? else { return Ok(result) };
-        if let Some(why) = self.why_inconclusive(&replay)? {
+    fn decide(&self, violation: RecordedViolation, mut pending: Pending) -> Result<RunResult> {
+        if let Some(why) = self.why_inconclusive(&pending.directory)? {
             let why = format!("the replay passes, but {why}");
-            let undecided = Conclusion::Undecided(UnknownKind::NothingTested, why);
-            return runs::conclude(self.config, &replay, passed, undecided.check());
+            let (validity, reason) =
+                Conclusion::Undecided(UnknownKind::NothingTested, why).verdict();
+            return pending.conclude(self.config, validity, reason);
         }
-        if labrys_run::resolve::can_sweep(&self.config.to_options(), &self.request.configure()?.1) {
-            let swept = self.sweep();
-            let points = swept.sweep.clone().unwrap_or_default();
-            let hit_few_points = points.tried == 0 || points.missed > points.tried;
-            // Do not insist on a sweep that cannot hit this system's messages. That may be why the
-            // user chose other faults.
-            let is_impossible = self.config.sweep == Sweep::OFF
-                && swept.is_unknown()
-                && points.left == 0
-                && hit_few_points;
-            if !swept.is(Validity::Valid) && !is_impossible {
-                self.note(if swept.is(Validity::Invalid) {
-                    "not fixed: the sweep found a violation"
-                } else {
-                    "not shown to be fixed"
-                });
-                return Ok(swept);
-            }
-            replay.make_latest()?;
-            let covered = format!("a sweep of the changed system finds no violation: {points}");
-            if is_impossible {
-                passed.not_checked.push(format!(
-                    "whether the bug has only moved to another message ({})",
-                    swept.reason
-                ));
-            } else if self.config.sweep == Sweep::OFF {
-                passed.checks.push(CheckVerdict::new(SWEEP, Validity::Valid, covered, Vec::new()));
+        if !self.request.configure()?.1.can_sweep(&self.config.to_options()) {
+            return self.vary(violation, pending);
+        }
+        let swept = self.sweep();
+        let points = swept.sweep.clone().unwrap_or_default();
+        let hit_few_points = points.tried == 0 || points.missed > points.tried;
+        // Do not insist on a sweep that cannot hit this system's messages. That may be why the user
+        // chose other faults.
+        let is_impossible = self.config.sweep == Sweep::OFF
+            && swept.is_unknown()
+            && points.left == 0
+            && hit_few_points;
+        if !swept.is(Validity::Valid) && !is_impossible {
+            let what = if swept.is(Validity::Invalid) {
+                "not fixed: the sweep found a violation"
             } else {
-                passed.coverage = swept.directory()?.read_verdict()?.coverage;
-                let fixed = Conclusion::Fixed(covered).check();
-                return runs::conclude(self.config, &replay, passed, fixed);
-            }
+                "not shown to be fixed"
+            };
+            self.caller.note(what);
+            let validity = swept.validity_or_unknown();
+            let concluded =
+                pending.conclude(self.config, validity, format!("{what}. The sweep is {swept}"));
+            self.caller.unless_invalid(validity, concluded.map(drop))?;
+            return Ok(swept);
         }
-        self.vary(violation, &replay, passed)
+        pending.directory.make_latest()?;
+        let covered = format!("a sweep of the changed system finds no violation: {points}");
+        if is_impossible {
+            let what =
+                format!("whether the bug has only moved to another message ({})", swept.reason);
+            pending.verdict.not_checked.push(what);
+        } else if self.config.sweep == Sweep::OFF {
+            let check = CheckVerdict::new(SWEEP, Validity::Valid, covered, Vec::new());
+            pending.verdict.checks.push(check);
+        } else {
+            // A sweep has found the violation, so this one has tried the same fault.
+            pending.verdict.coverage = swept.directory()?.read_verdict()?.coverage;
+            return pending.conclude(self.config, Validity::Valid, covered);
+        }
+        self.vary(violation, pending)
     }
 
     /// Sweeps the system as it is now. A change often moves a bug to another message, where the old
     /// faults would not find it.
     fn sweep(&self) -> RunResult {
-        self.note(
+        self.caller.note(
             "the replay passes, but the change may only have moved the bug: sweeping the changed \
              system",
         );
@@ -118,17 +131,15 @@ impl Replay<'_> {
             out: self.config.out.clone(),
             ..with_faults(self.config, Vec::new())
         };
-        (self.perform)(&self.request.related(&config, Purpose::Test), self.listener)
+        let caller = Caller { announce: self.caller.announce, ..Caller::new(self.caller.listener) };
+        (self.perform)(&self.request.related(&config, Purpose::Test), caller)
     }
 
-    /// Runs variations of `replay`, whose verdict so far is `passed`.
-    fn vary(
-        &self,
-        mut violation: RecordedViolation,
-        replay: &RunDirectory,
-        passed: Verdict,
-    ) -> Result<RunResult> {
-        self.note("the replay passes, which may be luck: trying the same faults in other runs");
+    /// Runs variations of the replay.
+    fn vary(&self, mut violation: RecordedViolation, pending: Pending) -> Result<RunResult> {
+        let replay = &pending.directory.clone();
+        self.caller
+            .note("the replay passes, which may be luck: trying the same faults in other runs");
         let out = tempfile::tempdir_in(replay.internal())?;
         let perform = |config: &TestConfig, experiment: &Experiment| {
             self.try_variation(
@@ -138,37 +149,34 @@ impl Replay<'_> {
         };
         let listed = with_faults_of(self.config, replay)?;
         let conclusion =
-            Variations::new(&perform, self.listener, self.config, &listed, &mut violation)
+            Variations::new(&perform, self.caller.listener, self.config, &listed, &mut violation)
                 .conclude(|| self.before(replay));
+        let (validity, reason) = conclusion.verdict();
         let concluded = write_file(&replay.config(), violation.added_to(&self.config.to_toml()))
-            .and_then(|()| runs::conclude(self.config, replay, passed, conclusion.check()));
+            .and_then(|()| pending.conclude(self.config, validity, reason));
         let Conclusion::Failed(what, variation) = conclusion else { return concluded };
-        unless_invalid(Validity::Invalid, concluded.map(drop), self.listener)?;
-        self.note(&what);
+        self.caller.unless_invalid(validity, concluded.map(drop))?;
+        self.caller.note(what);
         let (config, mut result) = *variation;
         if let Err(error) = self.report(config, &mut result) {
-            (self.listener)(Message::Warning(format!("{error:#}")));
+            self.caller.warn(format!("{error:#}"));
             // Keep the temporary directory, which may still hold the invalid run.
             let _ = out.keep();
         }
         Ok(result)
     }
 
-    fn note(&self, line: &str) {
-        (self.listener)(Message::Note(line.to_owned()));
-    }
-
     /// Performs a variation. Only one that is invalid keeps its directory.
     fn try_variation(&self, config: &TestConfig, experiment: &Experiment) -> RunResult {
         let mut result = (self.perform)(
             &self.request.related(config, Purpose::Experiment(experiment.clone())),
-            &|_| (),
+            Caller::new(&|_| ()),
         );
         if !result.is(Validity::Invalid)
             && let Some(directory) = result.run_directory.take()
             && let Err(error) = fs::remove_dir_all(&directory)
         {
-            (self.listener)(Message::Warning(format!("{}: {error}", directory.display())));
+            self.caller.warn(format!("{}: {error}", directory.display()));
         }
         result
     }
@@ -222,18 +230,18 @@ impl Replay<'_> {
     /// recur, moves the variation itself to the output directory. Updates `result`.
     fn report(&self, config: TestConfig, result: &mut RunResult) -> Result<()> {
         let config = TestConfig { out: self.config.out.clone(), ..config };
-        let again = (self.perform)(&self.request.related(&config, Purpose::Test), &|message| {
-            if matches!(&message, Message::Verdict(run) if run.is(Validity::Invalid)) {
-                (self.listener)(message);
+        let announce = |run: &RunResult| {
+            if run.is(Validity::Invalid) {
+                (self.caller.announce)(run);
             }
-        });
+        };
+        let caller = Caller { announce: &announce, knows_violation: true, ..Caller::new(&|_| ()) };
+        let again = (self.perform)(&self.request.related(&config, Purpose::Test), caller);
         if again.is(Validity::Invalid) {
             *result = again;
             return Ok(());
         }
-        (self.listener)(Message::Warning(format!(
-            "the invalid run does not replay. When repeated: {again}"
-        )));
+        self.caller.warn(format!("the invalid run does not replay. When repeated: {again}"));
         result.run_directory = Some(runs::keep(&config, result)?);
         Ok(())
     }

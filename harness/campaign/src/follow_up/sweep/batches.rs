@@ -7,8 +7,8 @@ use std::sync::{Mutex, Once};
 use labrys_config::interrupt;
 use labrys_config::run_directory::RunDirectory;
 use labrys_faults::types::{SweepPoint, read_schedule};
+use labrys_recorded::result::RunResult;
 use labrys_run::parallel::in_parallel;
-use labrys_run::recorded::result::RunResult;
 use labrys_run::runner::{Experiment, Message, Purpose, RunRequest};
 use labrys_testbed::process::lock;
 
@@ -31,11 +31,7 @@ impl Sweeper<'_> {
             Message::Began(_, directory) => lock(&running).push(directory),
             Message::Progress(_) => self.tell_progress(batches[0], &lock(&running), state),
             // The first run has had the same warnings.
-            Message::Note(_)
-            | Message::Violation(_)
-            | Message::Verdict(_)
-            | Message::Warning(_)
-            | Message::Step(..) => {}
+            Message::Note(_) | Message::Violation(_) | Message::Warning(_) | Message::Step(..) => {}
         };
         let request = |(job, batch): (usize, &&[SweepPoint])| {
             let purpose = Purpose::Experiment(Experiment::default());
@@ -44,7 +40,7 @@ impl Sweeper<'_> {
         let requests: Vec<RunRequest> = batches.iter().enumerate().map(request).collect();
         let announced = Once::new();
         let mut results = in_parallel(0..requests.len(), requests.len() as u64, |job| {
-            let result = (self.perform)(&requests[job], self.limits.deadline, &listener);
+            let result = self.perform(&requests[job], self.limits.deadline, &listener);
             if self.is_final(&result) {
                 for later in &requests[job + 1..] {
                     later.is_cancelled.store(true, Ordering::Relaxed);
@@ -66,7 +62,7 @@ impl Sweeper<'_> {
         if let Some(violation) = new {
             interrupt::keep_violation();
             let news = format!("found a violation: {}", violation.message);
-            (self.listener)(Message::Violation(news));
+            (self.caller.listener)(Message::Violation(news));
         }
     }
 
@@ -80,6 +76,6 @@ impl Sweeper<'_> {
         let doing = if self.screens(batch) { "screening" } else { "sweeping" };
         let now = done + running.iter().filter_map(count).sum::<u64>();
         let all = done + state.pending.len() as u64;
-        (self.listener)(Message::Progress(format!("{doing}: {now} of {all} points")));
+        (self.caller.listener)(Message::Progress(format!("{doing}: {now} of {all} points")));
     }
 }

@@ -3,7 +3,6 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -12,8 +11,10 @@ use labrys_faults::types::Scheduled;
 use labrys_run::faults::{Action, FaultDriver};
 use labrys_run::under_test::{Unhealthy, wait_until_recovered};
 use labrys_simulator::control::{Request, request};
+use labrys_testbed::process::lock;
 use tokio::time::{Instant, sleep};
 
+use super::state::{Point, Wait, Work};
 use super::{Commands, Ended, Kind, POLL_INTERVAL};
 
 /// How long the messages that flow without a driver are watched, in multiples of the failover time.
@@ -45,30 +46,32 @@ impl Commands {
         Ok(())
     }
 
-    /// Implements [`Suite::sweep`](labrys_run::suite::Suite::sweep).
+    /// Implements [`Suite::try_points`](labrys_run::suite::Suite::try_points).
     pub(super) async fn try_in_turn(
         &self,
         faults: &[Scheduled],
         nemesis: &FaultDriver,
     ) -> Result<()> {
         for (turn, (fault, point)) in faults.iter().zip(self.config.sweep.points()).enumerate() {
-            self.awaits_check.store(true, Ordering::Relaxed);
+            lock(&self.state).point = Point::Begun;
             let ended = self.run_with(fault, turn, nemesis).await?;
-            self.is_over.fetch_or(ended.has_timed_out, Ordering::Relaxed);
+            if ended.has_timed_out {
+                lock(&self.state).work = Work::TimedOut;
+            }
             match wait_until_recovered(&self.cluster, self.config.recovery_timeout()).await {
                 // The final wait for the recovery reports that, or else `finish` does.
                 Err(error) if error.is::<Unhealthy>() => {
-                    self.has_recovery_timed_out.store(true, Ordering::Relaxed);
+                    lock(&self.state).point = Point::NotRecovered;
                     break;
                 }
                 recovered => recovered?,
             }
-            self.awaits_check.store(false, Ordering::Relaxed);
+            lock(&self.state).point = Point::Recovered;
             let is_left_to_check = self.check.is_some() && !ended.has_timed_out;
             let has_withstood = ended.has_passed() || is_left_to_check;
             let after = format!("`{point}`");
             if !self.judge(turn, &after).await? || !has_withstood {
-                self.has_failed_point.store(true, Ordering::Relaxed);
+                lock(&self.state).point = Point::Failed;
                 break;
             }
             // The next fault could erase harm that is still to come, such as a retry that waits in
@@ -118,7 +121,7 @@ impl Commands {
                 sleep(POLL_INTERVAL).await;
             }
             if self.cluster.nodes_hit(fault) > 0 {
-                self.awaits_late_harm.store(true, Ordering::Relaxed);
+                lock(&self.state).wait = Wait::Long;
                 sleep(duration).await;
             }
             nemesis.step(Action::Undo, fault).await

@@ -12,17 +12,17 @@ use labrys_config::files::from_here;
 use labrys_config::inventory::Obstacle;
 use labrys_config::run_directory::RunDirectory;
 use labrys_history::History;
+use labrys_import::FollowUp;
 use labrys_reports::scope;
 use labrys_reports::{Inputs, RunDescription, ci};
 use labrys_sort::SharedSort as _;
 use serde::{Deserialize, Serialize};
 
-/// The name of the check that decides whether a bug is fixed, once a replay no longer shows its
-/// violation.
-pub const FIXED: &str = "fixed";
+/// The name of the check that has the result of the check of a fix.
+pub const FIXED: &str = FollowUp::Fix.check_name();
 
-/// The name of the check that a run gets if it has listed the points of a sweep.
-pub const SWEEP: &str = "sweep";
+/// The name of the check that has the result of a sweep.
+pub const SWEEP: &str = FollowUp::Sweep.check_name();
 
 /// The name of the check that an invalid run gets if another attempt at the same seed is unknown or
 /// has failed.
@@ -196,17 +196,8 @@ impl RunResult {
         } else {
             Vec::new()
         };
-        let gaps: Vec<_> = verdict
-            .coverage
-            .iter()
-            .flat_map(|coverage| &coverage.gaps)
-            .filter(|gap| gap.is_decisive())
-            .collect();
-        let objections =
-            verdict.checks.iter().filter(|check| check.validity != Validity::Valid).count();
         RunResult {
-            has_missed_operations: objections == 1
-                && matches!(gaps[..], [Gap::NoFaultDuringOperations { .. }]),
+            has_missed_operations: verdict.has_only_missed_operations(),
             undecided,
             not_covered: not_covered(verdict),
             trials: verdict.coverage.as_ref().map(|it| it.trials.clone()).unwrap_or_default(),
@@ -221,6 +212,36 @@ impl RunResult {
             violates: Violation::all(verdict),
             anomaly: labrys_reports::runs::anomaly(verdict),
             ..RunResult::default()
+        }
+    }
+
+    /// Returns the result of the run in `directory`, which has this `verdict`.
+    pub fn of_run(
+        config: &TestConfig,
+        directory: &RunDirectory,
+        verdict: &Verdict,
+    ) -> anyhow::Result<RunResult> {
+        // Only the time of a violation needs the history, which may be long.
+        let history = if verdict.validity == Validity::Invalid {
+            directory.read_history()?
+        } else {
+            History::default()
+        };
+        Ok(RunResult::of_history(config, directory, verdict, &history))
+    }
+
+    pub(crate) fn of_history(
+        config: &TestConfig,
+        directory: &RunDirectory,
+        verdict: &Verdict,
+        history: &History,
+    ) -> RunResult {
+        let (detected_ns, detected_by) = first_violation(history, verdict).unzip();
+        RunResult {
+            run_directory: Some(directory.path().to_owned()),
+            detected_after_s: detected_ns.map(|time_ns| time_ns as f64 / 1e9),
+            detected_by,
+            ..RunResult::of_verdict(config, verdict)
         }
     }
 
@@ -407,39 +428,6 @@ impl fmt::Display for RunResult {
             }
         }
     }
-}
-
-/// Changes a valid verdict to unknown, until other runs decide the check [`FIXED`] or [`SWEEP`].
-/// Returns whether it changed the verdict.
-pub fn await_other_runs(
-    run: &RunDirectory,
-    result: &RunResult,
-    check: &str,
-    reason: &str,
-) -> anyhow::Result<bool> {
-    // In a shrunk run, often no fault overlaps an operation. That is acceptable here, because the
-    // other runs decide, and each of those needs such an overlap.
-    if !result.is(Validity::Valid) && !result.has_missed_operations {
-        return Ok(false);
-    }
-    // This stays in the file only if the other runs do not get to their end.
-    let validity = Validity::Unknown(UnknownKind::Interrupted);
-    let mut verdict = Verdict { validity, ..run.read_verdict()? };
-    verdict.checks.retain(|check| check.validity == Validity::Valid);
-    if let Some(coverage) = &mut verdict.coverage {
-        coverage.gaps.retain(|gap| !gap.is_decisive());
-    }
-    verdict.checks.push(CheckVerdict::new(check, validity, reason.to_owned(), Vec::new()));
-    run.write_verdict(&verdict).map(|()| true)
-}
-
-/// Returns the verdict that a run had before [`await_other_runs`], if it is still waiting for this
-/// `check`.
-pub fn verdict_awaiting(run: &RunDirectory, check: &str) -> anyhow::Result<Option<Verdict>> {
-    let mut verdict = run.read_verdict()?;
-    let is_pending = verdict.checks.pop().is_some_and(|last| last.checker == check);
-    Ok((is_pending && verdict.checks.iter().all(|other| other.validity == Validity::Valid))
-        .then_some(verdict))
 }
 
 /// Formats the time to detection of each run, e.g. `2.0 s, –`.
