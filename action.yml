@@ -115,5 +115,9 @@ runs:
           labrys-runs/*/*Z-*/internal/schedule.jsonl
           labrys-runs/*/*Z-*/internal/nemesis-journal.jsonl
           labrys-runs/*/*Z-*/internal/*.log
+          labrys-runs/*/*Z-*/first-run/test.toml
+          labrys-runs/*/*Z-*/first-run/history.jsonl
+          labrys-runs/*/*Z-*/first-run/verdict.json
+          labrys-runs/*/*Z-*/first-run/internal/*.json
           ${{ inputs.files }}
         if-no-files-found: ignore

@@ -12,6 +12,8 @@ use walkdir::WalkDir;
 use crate::common::{INVALID, UNKNOWN, USAGE, finish, labrys, root, run, verdict};
 use crate::serve::{request, serve};
 
+const FOLLOW_UPS: &str = "follow-ups.tar.gz";
+
 /// Unpacks the archive `name` of each version that has one.
 fn samples(name: &str) -> Vec<(String, TempDir)> {
     let mut samples = Vec::new();
@@ -43,7 +45,8 @@ fn runs(directory: &Path) -> Vec<PathBuf> {
     let runs: Vec<_> = paths
         .filter(|entry| entry.file_name() == "verdict.json")
         .map(|entry| entry.path().parent().unwrap().to_owned())
-        .filter(|run| run.join("history.jsonl").exists())
+        .filter(|run| run.join("history.jsonl").exists() || run.join("first-run").exists())
+        .filter(|run| !run.ends_with("first-run"))
         .collect();
     assert!(!runs.is_empty(), "{} has no runs", directory.display());
     runs
@@ -59,7 +62,9 @@ fn stored_code(run: &Path) -> i32 {
 
 #[test]
 fn every_stored_run_is_reported_checked_and_healed_with_its_verdict() {
-    for (version, sample) in projects().into_iter().chain(samples("more.tar.gz")) {
+    for (version, sample) in
+        projects().into_iter().chain(["more.tar.gz", FOLLOW_UPS].into_iter().flat_map(samples))
+    {
         let here = sample.path();
         for stored in runs(here) {
             eprintln!("{version}: {}", stored.display());
@@ -113,6 +118,39 @@ fn stored_shards_are_merged_and_a_stored_series_is_resumed() {
         let resumed = "sim kill.toml --seed 1 --test-count 3 --jobs 1 --out series --resume";
         run(here, resumed).expect_code(0).expect_words(&["resuming; runs so far: 1", "3 valid"]);
     }
+}
+
+#[test]
+fn a_sweep_that_was_killed_is_unknown_in_every_version() {
+    let sweeps = projects().into_iter().chain(samples(FOLLOW_UPS));
+    let sweeps: Vec<_> =
+        sweeps.filter(|(_, sample)| sample.path().join("service").exists()).collect();
+    assert!(sweeps.len() >= 2);
+    for (_, sample) in sweeps {
+        for command in ["check", "report"] {
+            run(sample.path(), &format!("{command} labrys-runs/swept")).expect_code(0);
+            run(sample.path(), &format!("{command} labrys-runs/unfinished")).expect_code(UNKNOWN);
+        }
+    }
+}
+
+#[test]
+fn a_campaign_that_names_no_faults_is_resumed_as_it_began() {
+    let (_, sample) = samples(FOLLOW_UPS).remove(0);
+    let here = sample.path();
+    for line in ["sim open.toml --out series", "gate gate.toml --out gate"] {
+        run(here, &format!("{line} --test-count 2 --seed 1 --jobs 1 --resume"))
+            .expect_code(0)
+            .expect_words(&["resuming; runs so far: 1"]);
+    }
+    let faults_of = |run: &PathBuf| {
+        let text = fs::read_to_string(run.join("test.toml")).unwrap();
+        text.parse::<toml::Table>().unwrap()["nemesis"].clone()
+    };
+    let faults: Vec<_> = runs(&here.join("series")).iter().map(faults_of).collect();
+    assert!(faults.len() >= 2 && faults.iter().all(|kinds| *kinds == faults[0]), "{faults:?}");
+    let campaign = fs::read_to_string(here.join("gate/open/campaign.toml")).unwrap();
+    assert!(campaign.contains("swarm = false"), "{campaign}");
 }
 
 #[test]

@@ -96,7 +96,7 @@ expect 1 sim own-test.toml --seed 1 --name own-test
 mkdir service
 cat > service/system.toml <<'END'
 restart = "always"
-defaults = { failover-time = "20ms", recovery-timeout = "2s" }
+defaults = { failover-time = "100ms", recovery-timeout = "8s" }
 roles.db = { port = 8080, clients = true, start = ["{system}/../db/server.py", "{address}", "{data}", "false"] }
 roles.idle.start = ["sleep", "9999"]
 END

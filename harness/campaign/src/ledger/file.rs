@@ -250,3 +250,40 @@ fn path_of(
     }
     Ok(out.join(format!(".{}.{sum:08x}.jsonl", subject.name)))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    #[test]
+    fn a_series_that_began_with_an_earlier_name_of_its_faults_is_resumed() {
+        for (prefix, schema, resumes) in
+            [("episode-", 1, true), ("final-", 1, true), ("final-", 4, false)]
+        {
+            let out = tempfile::tempdir().unwrap();
+            let system = out.path().join("system.toml");
+            fs::write(&system, "port = 1\nstart = ['true']\nclient = 'redis'").unwrap();
+            let campaign = format!("system = {system:?}\nnemesis = ['{prefix}kill']");
+            let options = TestOptions::parse(&campaign, Path::new("a.toml")).unwrap();
+            let text = options.to_toml().replace("trial-", prefix);
+            let campaigns = BTreeMap::from([("a".to_owned(), options)]);
+            let mut subject = Subject {
+                out: out.path(),
+                name: "a",
+                earlier_campaigns: campaigns.clone(),
+                campaigns,
+                selection: String::new(),
+                seed: 1,
+                budget: None,
+                resume: true,
+            };
+            let path = path_of(out.path(), &subject, [text].into_iter()).unwrap();
+            fs::write(path, format!("{{\"schema\":{schema}}}\n{{\"series\":{{\"seed\":7}}}}\n"))
+                .unwrap();
+            let entries = LedgerFile::open(out.path(), &mut subject).map(|(_, entries)| entries);
+            assert_eq!(matches!(entries.as_deref(), Ok([Entry::Series { seed: 7 }])), resumes);
+        }
+    }
+}

@@ -102,7 +102,7 @@ macro_rules! options {
             /// Randomize the options that you leave unset (swarm testing)
             ///
             /// The chosen values are printed. With false, unset options keep fixed defaults
-            /// [default: true; false with a campaign file]
+            /// [default: true, unless a campaign names faults or is a sweep]
             #[arg(long, value_name = "BOOL")]
             pub swarm: Option<bool>,
             /// The violation that this simulated run once showed, as `labrys shrink` records it. If
