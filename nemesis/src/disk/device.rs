@@ -177,14 +177,14 @@ impl Disk {
             Some(failure) => return Err(failure.errno().into()),
         };
         self.writes += u64::from(self.volume.is_data(ino));
-        self.volume.change_file(ino, |file, unsynced| unsynced.write(file, offset, data))?;
+        self.volume.write(ino, offset, data)?;
         self.logs.after_write(&self.volume.tree.name(ino));
         Ok(data.len())
     }
 
     pub fn resize(&mut self, thread: u32, ino: Ino, length: u64) -> io::Result<()> {
         self.check_faults(self.operation(ino, length)?, thread, ino)?;
-        self.volume.change_file(ino, |file, unsynced| unsynced.resize(file, length))?;
+        self.volume.resize(ino, length)?;
         self.held_pages.truncate(ino, length);
         Ok(())
     }
@@ -206,15 +206,17 @@ impl Disk {
             thread,
             ino,
         )?;
-        self.volume.change_file(ino, |file, unsynced| {
-            if mode & ERASING != 0 {
-                unsynced.erase(file, range)?;
-            }
-            if mode & FALLOC_FL_KEEP_SIZE == 0 && end > file.metadata()?.len() {
-                unsynced.resize(file, end)?;
-            }
-            Ok(())
-        })
+        if mode & ERASING != 0 {
+            self.volume.erase(ino, range)?;
+        }
+        if mode & FALLOC_FL_KEEP_SIZE == 0 && end > self.volume.length(ino)? {
+            self.volume.resize(ino, end)?;
+        }
+        // ext4 journals a preallocation even if the blocks exist.
+        if mode & FALLOC_FL_PUNCH_HOLE == 0 {
+            self.volume.record_blocks(ino);
+        }
+        Ok(())
     }
 
     pub fn begin_sync(&mut self, thread: u32, scope: Scope) -> io::Result<DelayedSync> {

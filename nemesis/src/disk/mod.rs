@@ -8,13 +8,15 @@
 //! power cut rolls back. A sync therefore only discards log entries, and performs no I/O.
 //!
 //! The disk runs in a process of its own. `volume` implements the durability model, from the
-//! visible `tree` and the logs in `names` and `unsynced`. `device` adds the faults, `mount` and
-//! `syncs` receive the programs' calls, `process` executes the nemesis's commands, and `remote` is
-//! the client that sends them. `logs` keeps the lines that a cut takes from the node's logs.
+//! visible `tree` and the logs in `names`, `blocks` and `unsynced`. `device` adds the faults,
+//! `mount` and `syncs` receive the programs' calls, `process` executes the nemesis's commands, and
+//! `remote` is the client that sends them. `logs` keeps the lines that a cut takes from the node's
+//! logs.
 //!
 //! If the disk process dies, the underlying directory keeps all data, synced or not, as after a
 //! crash of the daemon alone.
 
+mod blocks;
 mod command;
 mod corruption;
 mod device;

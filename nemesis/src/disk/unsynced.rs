@@ -133,7 +133,7 @@ pub(super) struct Unsynced {
 const RECORD_BYTES: u64 = size_of::<Overwrite>() as u64;
 
 /// Extends a range to multiples of `unit`.
-fn align(range: Range<u64>, unit: u64) -> Range<u64> {
+pub(super) fn align(range: Range<u64>, unit: u64) -> Range<u64> {
     range.start / unit * unit..range.end.checked_next_multiple_of(unit).unwrap_or(u64::MAX)
 }
 

@@ -17,6 +17,7 @@ use nix::errno::Errno;
 use rand::RngExt as _;
 use rustc_hash::FxHashMap;
 
+use super::blocks::{self, Blocks};
 use super::names::{Attribute, Change, Ino, Names, Position, ROOT, Update};
 use super::tree::{Attributes, NewNode, Tree};
 use super::unsynced::{Unsynced, WHOLE_FILE};
@@ -74,8 +75,7 @@ pub(super) struct Volume {
     logs: BTreeMap<Ino, Unsynced>,
     /// Whether names and attributes become durable in the order of their changes.
     pub is_journaled: bool,
-    /// The end of the journal when each file was created, or its length last changed.
-    resized_at: FxHashMap<Ino, Position>,
+    blocks: FxHashMap<Ino, Blocks>,
     /// The node's data directory, relative to the root; `None` if everything is data.
     pub data: Option<PathBuf>,
     /// When [`Volume::write_back`] first saw unsynced names, and unsynced data in each file.
@@ -92,7 +92,7 @@ impl Volume {
             tree,
             names: Names::default(),
             is_journaled: false,
-            resized_at: FxHashMap::default(),
+            blocks: FxHashMap::default(),
             data: None,
             names_dirty_since: None,
             dirty_since: FxHashMap::default(),
@@ -134,19 +134,52 @@ impl Volume {
         Ok((self.tree.file(ino)?, self.logs.entry(ino).or_default()))
     }
 
-    /// Performs a change of a file that may change its length.
-    pub fn change_file(
-        &mut self,
-        ino: Ino,
-        change: impl FnOnce(&File, &mut Unsynced) -> io::Result<()>,
-    ) -> io::Result<()> {
+    pub fn write(&mut self, ino: Ino, offset: u64, data: &[u8]) -> io::Result<()> {
+        if data.is_empty() {
+            return Ok(());
+        }
+        let is_journaled = self.is_journaled;
         let (file, unsynced) = self.file(ino)?;
-        let length = file.metadata()?.len();
-        change(file, unsynced)?;
-        if file.metadata()?.len() != length {
-            self.resized_at.insert(ino, self.names.end());
+        if !is_journaled {
+            return unsynced.write(file, offset, data);
+        }
+        let end = offset + data.len() as u64;
+        let extends = end > file.metadata()?.len();
+        let unwritten = blocks::unwritten(file, offset..end)?;
+        let number = unsynced.mark();
+        unsynced.write(file, offset, data)?;
+        let blocks = self.blocks.entry(ino).or_default();
+        blocks.fill(unwritten, self.names.end(), number);
+        if extends {
+            blocks.extend(self.names.end());
         }
         Ok(())
+    }
+
+    pub fn resize(&mut self, ino: Ino, length: u64) -> io::Result<()> {
+        let (file, unsynced) = self.file(ino)?;
+        let is_changed = file.metadata()?.len() != length;
+        unsynced.resize(file, length)?;
+        if is_changed {
+            self.record_blocks(ino);
+        }
+        Ok(())
+    }
+
+    /// Replaces a range by a hole, without changing the length.
+    pub fn erase(&mut self, ino: Ino, range: Range<u64>) -> io::Result<()> {
+        let (file, unsynced) = self.file(ino)?;
+        let is_inside = range.start < file.metadata()?.len();
+        unsynced.erase(file, range)?;
+        if is_inside {
+            self.record_blocks(ino);
+        }
+        Ok(())
+    }
+
+    /// Notes a change of a file's length or blocks that enters the journal at once.
+    pub fn record_blocks(&mut self, ino: Ino) {
+        self.blocks.entry(ino).or_default().record(self.names.end());
     }
 
     pub fn set_attributes(&mut self, ino: Ino, attributes: Attributes) -> io::Result<()> {
@@ -203,7 +236,7 @@ impl Volume {
         if let Some(name) = name {
             self.link(directory, name, ino)?;
         }
-        self.resized_at.insert(ino, self.names.end());
+        self.record_blocks(ino);
         Ok(ino)
     }
 
@@ -283,15 +316,14 @@ impl Volume {
     /// Returns how far a sync is certain to commit the journal.
     ///
     /// ext4 waits only for the transaction that last changed the inode, and for `fdatasync` only
-    /// for the one that created it or changed its size (`i_sync_tid` and `i_datasync_tid` in
-    /// Linux's `fs/ext4/fsync.c`). That transaction may have been committed right after the change,
-    /// so nothing later is certain. An overwrite does not count, because the time of modification
+    /// for the one that changed its [`Blocks`] (`i_sync_tid` and `i_datasync_tid` in Linux's
+    /// `fs/ext4/fsync.c`). That transaction may have been committed right after the change, so
+    /// nothing later is certain. An overwrite does not count, because the time of modification
     /// changes only once in a clock tick.
     fn needed_commit(&self, scope: &Scope) -> Position {
         let for_data = |ino: Ino, range: &Range<u64>| {
-            // A new length reaches the journal only when the last page is written.
-            let covers_end = self.length(ino).is_ok_and(|length| range.end >= length);
-            if covers_end { self.resized_at.get(&ino).copied().unwrap_or(0) } else { 0 }
+            let length = self.length(ino).unwrap_or(u64::MAX);
+            self.blocks.get(&ino).map_or(0, |blocks| blocks.needed_commit(range.clone(), length))
         };
         match scope {
             Scope::Data(ino, range) => for_data(*ino, range),
@@ -307,6 +339,9 @@ impl Volume {
         for (ino, mark) in &sync.marks {
             let Some(log) = self.logs.get_mut(ino) else { continue };
             log.sync(*mark, sync.range());
+            if let Some(blocks) = self.blocks.get_mut(ino) {
+                blocks.write_back(*mark, sync.range());
+            }
             if !log.is_dirty() {
                 self.dirty_since.remove(ino);
             }
@@ -340,6 +375,9 @@ impl Volume {
             let since = before.get(ino).copied().unwrap_or(now);
             if now - since >= DIRTY_EXPIRY {
                 log.write_back();
+                if let Some(blocks) = self.blocks.get_mut(ino) {
+                    blocks.write_back(log.mark(), WHOLE_FILE);
+                }
             } else {
                 self.dirty_since.insert(*ino, since);
             }
@@ -352,7 +390,7 @@ impl Volume {
         }
         for ino in self.tree.delete_unused(&self.names.restorable())? {
             self.logs.remove(&ino);
-            self.resized_at.remove(&ino);
+            self.blocks.remove(&ino);
         }
         Ok(())
     }
@@ -384,7 +422,11 @@ impl Volume {
         self.tree.empty_nameless_directories()?;
         for (ino, log) in &mut self.logs {
             if self.tree.has_name(*ino) && !log.is_empty() {
-                let lost_bytes = log.lose_power(self.tree.file(*ino)?, loss, rng)?;
+                let file = self.tree.file(*ino)?;
+                let lost_bytes = log.lose_power(file, loss, rng)?;
+                if let Some(blocks) = self.blocks.get_mut(ino) {
+                    blocks.lose_power(file)?;
+                }
                 if lost_bytes > 0 {
                     let file = self.tree.name(*ino).display().to_string();
                     losses.push(Discarded::Data { file: file.clone(), bytes: lost_bytes });

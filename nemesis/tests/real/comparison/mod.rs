@@ -6,11 +6,14 @@
 mod calls;
 mod specification;
 
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
+
 use labrys_faults::types::{DiskKind, PowerLoss};
 use labrys_prerequisites::requires;
 use labrys_seed::Seed;
 use nix::libc::{O_CREAT, O_DSYNC, O_SYNC};
-use rustix::fs::RenameFlags;
+use rustix::fs::{FallocateFlags, RenameFlags};
 
 use self::calls::{Call, FileCall, Player};
 use self::specification::{History, State};
@@ -127,22 +130,103 @@ fn a_sync_commits_a_rename_exactly_if_it_does_on_ext4() {
     let create = |name| [Call::Open(name, O_CREAT), on_last(Write(0, 100, 1)), on_last(Sync)];
     let rename = [Call::Rename("a", "c", RenameFlags::empty())];
     let sequence = |last: &[Call]| [&create("a")[..], &create("b"), &rename, last].concat();
-    let sequences: Vec<_> = cases.iter().map(|(last, _)| sequence(last)).collect();
+    let cases = cases.map(|(last, survives)| (sequence(&last), survives));
     inside_root_namespaces(
         "comparison::a_sync_commits_a_rename_exactly_if_it_does_on_ext4",
-        || {
-            let [ours, real] = [DiskKind::Journaled, DiskKind::Ext4]
-                .map(|kind| play_and_cut(kind, &sequences, &[PowerLoss::Everything]));
-            let mut kept_by_ext4 = Vec::new();
-            for ((last, survives), (ours, real)) in cases.iter().zip(ours.iter().zip(&real)) {
-                assert_eq!(!ours.has_lost, *survives, "{last:?}");
-                assert!(ours.has_lost || !real.has_lost, "only ext4 loses: {last:?}");
-                if ours.has_lost && !real.has_lost {
-                    kept_by_ext4.push(last);
-                }
-            }
-            // Another program on the machine may call `sync` at the wrong moment.
-            assert!(kept_by_ext4.len() <= 2, "{kept_by_ext4:?}");
-        },
+        || expect_survival(&cases),
     );
+}
+
+#[requires("root", "mkfs.ext4", "loop devices")]
+#[test]
+fn a_change_of_blocks_commits_a_rename_as_on_ext4() {
+    use FileCall::{Allocate, Sync, SyncData, SyncPage, Truncate, Write};
+    const PAGE: u64 = 4096;
+    let on_last = |call| Call::OnFile(0, call);
+    let keep = FallocateFlags::KEEP_SIZE;
+    let punch = keep | FallocateFlags::PUNCH_HOLE;
+    let zero = FallocateFlags::ZERO_RANGE;
+    // Each leaves a file of four pages, of which the second and the third are not written.
+    let written = Write(0, 4 * PAGE as usize, 1);
+    let spaces = [
+        vec![Allocate(0, 4 * PAGE, FallocateFlags::empty())],
+        vec![Truncate(4 * PAGE)],
+        vec![Write(3 * PAGE, PAGE as usize, 1)],
+        vec![written.clone(), Sync, Allocate(PAGE, 2 * PAGE, punch)],
+        vec![written, Sync, Allocate(PAGE, 2 * PAGE, zero)],
+    ];
+    // The flags of the file, the calls after its rename, and whether they all survive.
+    let steps = [
+        (0, vec![Write(PAGE, 10, 2), SyncData], true),
+        (0, vec![Write(PAGE - 5, 10, 2), SyncData], true),
+        (0, vec![Write(PAGE, 10, 0), SyncData], true),
+        (0, vec![Write(PAGE, 10, 2), SyncPage(1)], true),
+        (O_DSYNC, vec![Write(PAGE, 10, 2)], true),
+        (0, vec![Allocate(0, 10, keep), SyncData], true),
+        (0, vec![Allocate(9 * PAGE, PAGE, keep), SyncData], true),
+        (0, vec![Allocate(0, PAGE, punch), SyncData], true),
+        (0, vec![Allocate(0, 10, punch), SyncData], true),
+        (0, vec![Allocate(0, 10, zero), SyncData], true),
+        (0, vec![Truncate(3 * PAGE), SyncPage(0)], true),
+        (0, vec![Allocate(9 * PAGE, PAGE, punch), SyncData], false),
+        (0, vec![Write(200, 10, 2), SyncData], false),
+        (0, vec![Write(PAGE, 10, 0), SyncPage(0)], false),
+    ];
+    let mut cases = Vec::new();
+    for (row, space) in spaces.iter().enumerate() {
+        // Only a write depends on the kind of space, and each case costs a mount.
+        for (flags, last, survives) in if row == 0 { &steps[..] } else { &steps[..1] } {
+            let mut calls = vec![Call::Open("a", O_CREAT | flags)];
+            calls.extend(space.iter().cloned().chain([Write(0, 100, 1), Sync]).map(on_last));
+            calls.push(Call::Rename("a", "c", RenameFlags::empty()));
+            calls.extend(last.iter().cloned().map(on_last));
+            cases.push((calls, *survives));
+        }
+    }
+    inside_root_namespaces("comparison::a_change_of_blocks_commits_a_rename_as_on_ext4", || {
+        expect_survival(&cases)
+    });
+}
+
+#[test]
+fn a_block_whose_first_write_was_lost_is_unwritten_again() {
+    const NAME: &str = "comparison::a_block_whose_first_write_was_lost_is_unwritten_again";
+    inside_namespaces(NAME, || {
+        stage(DiskKind::Journaled, idle_daemon, |stage| {
+            let [old, new] = ["log.tmp", "log"].map(|name| stage.path(name));
+            let log = File::create(&old).unwrap();
+            log.set_len(1 << 20).unwrap();
+            log.sync_all().unwrap();
+            log.write_all_at(b"lost", 0).unwrap();
+            drop(log);
+            stage.cut_power(0, PowerLoss::Everything);
+            stage.undo(0);
+            std::fs::rename(&old, &new).unwrap();
+            let log = File::options().write(true).open(&new).unwrap();
+            log.write_all_at(b"kept", 0).unwrap();
+            log.sync_data().unwrap();
+            drop(log);
+            stage.cut_power(1, PowerLoss::Everything);
+            stage.undo(1);
+            assert!(std::fs::read(&new).unwrap().starts_with(b"kept"));
+        });
+    });
+}
+
+/// Asserts that a power cut leaves all of a sequence exactly if its case says so, on the default
+/// disk and on ext4.
+fn expect_survival(cases: &[(Vec<Call>, bool)]) {
+    let sequences: Vec<_> = cases.iter().map(|(calls, _)| calls.clone()).collect();
+    let [ours, real] = [DiskKind::Journaled, DiskKind::Ext4]
+        .map(|kind| play_and_cut(kind, &sequences, &[PowerLoss::Everything]));
+    let mut kept_by_ext4 = Vec::new();
+    for ((calls, survives), (ours, real)) in cases.iter().zip(ours.iter().zip(&real)) {
+        assert_eq!(!ours.has_lost, *survives, "{calls:?}");
+        assert!(ours.has_lost || !real.has_lost, "only ext4 loses: {calls:?}");
+        if ours.has_lost && !real.has_lost {
+            kept_by_ext4.push(calls);
+        }
+    }
+    // Another program on the machine may call `sync` at the wrong moment.
+    assert!(kept_by_ext4.len() <= 2, "{kept_by_ext4:?}");
 }
