@@ -13,7 +13,8 @@
 //!
 //! Context switches happen at system calls, and at the breakpoints of `tracer/slow_points.rs`,
 //! `tracer/race_points/` and `tracer/watchdog.rs`. To expose races, the supervisor also *stalls*
-//! threads there: it delays them in virtual time while the others run.
+//! threads there: it delays them in virtual time while the others run. `tracer/preemption.rs`
+//! stalls a busy thread elsewhere too, so that it starves no other.
 //!
 //! Machines can have skewed clocks. *True time* is the virtual time since the start of the run,
 //! without skew.

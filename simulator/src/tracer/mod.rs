@@ -7,7 +7,8 @@
 //!   `processor`, `race_points`, `random`, `sandbox`, `stacks`, `vdso`: independent of `world`.
 //! - `world`, `exec`, `instruction`: threads, processes and machines; the set-up of a new program;
 //!   single steps.
-//! - `slow_points`, `watchdog`, `deadlock`: delay injection; spin loops; deadlock detection.
+//! - `slow_points`, `preemption`, `watchdog`, `deadlock`: delay injection; busy threads; spin
+//!   loops; deadlock detection.
 //! - `calls`: the table of system calls, and their emulations.
 //! - `scheduler`: the main loop.
 
@@ -25,6 +26,7 @@ mod messages;
 mod mirror;
 mod network;
 mod overlays;
+mod preemption;
 mod processor;
 mod race_points;
 mod random;

@@ -19,6 +19,7 @@ use super::deadlock;
 use super::exec::{self, Trapped};
 use super::instruction::{Stepped, step};
 use super::mirror::Mirror;
+use super::preemption;
 use super::race_points::{HitAction, RacePoints};
 use super::sandbox::first_command;
 use super::slow_points::{Decision, SlowPoints};
@@ -26,7 +27,9 @@ use super::stacks::Stacks;
 use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
 use super::vdso;
 use super::watchdog::{self, Stop, Watchdog};
-use super::world::{CallClass, Pending, Process, SinceCall, State, Wait, World, before_call};
+use super::world::{
+    CallClass, Pending, Preemption, Process, SinceCall, State, Wait, World, before_call,
+};
 use crate::device::Notice;
 use crate::error::Doing;
 use crate::{CLOCK_FILE, Config, Error, Summary, trace};
@@ -409,11 +412,12 @@ impl Scheduler {
         self.pass_time(tid);
         self.world.thread(tid).random.begin_call(registers.orig_rax);
         let decision = self.slow_points.at_call(&mut self.world, tid, registers);
+        let must_yield = preemption::at_call(&mut self.world, tid, registers.orig_rax);
         let thread = self.world.thread(tid);
         thread.since_call = SinceCall::default();
         let random = &mut thread.random.schedule;
         let is_preempted = random.random_ratio(1, PREEMPT_ONE_IN);
-        let mut stall_ns = decision.stall_ns;
+        let mut stall_ns = decision.stall_ns.or(must_yield.then_some(preemption::STALL_NS));
         if is_preempted && random.random_ratio(1, STALL_ONE_IN) {
             stall_ns = Some(MICROSECOND << random.random_range(5..=STALL_BITS));
         } else if is_preempted && stall_ns.is_none() {
@@ -484,7 +488,12 @@ impl Scheduler {
         let monotonic_ns = clock.read(ClockKind::Monotonic, before_ns);
         let is_ending =
             self.world.is_on_node(tid) && self.world.process_of(tid).has_received_sigterm;
-        let limit_ns = monotonic_ns + if is_ending { SHUTDOWN_SLICE_NS } else { SLICE_NS };
+        let slice_ns = match self.world.thread(tid).load.preemption {
+            _ if is_ending => SHUTDOWN_SLICE_NS,
+            Some(Preemption::AtClockRead { slice_ns }) => slice_ns,
+            Some(Preemption::AfterCall { .. }) | None => SLICE_NS,
+        };
+        let limit_ns = monotonic_ns + slice_ns;
         self.world.page.set_now(before_ns);
         self.world.page.set(monotonic_ns + self.read_ns, clock.lead_ns, limit_ns);
         let stop = self.next_stop(tid, signal)?;
@@ -513,6 +522,7 @@ impl Scheduler {
         self.world.now_ns += passed_ns;
         if self.world.threads.contains_key(&tid) {
             self.world.process_of(tid).cpu_ns += passed_ns;
+            self.world.thread(tid).load.note_run(passed_ns);
             self.world.thread(tid).random.end_interval();
         }
     }
@@ -522,6 +532,10 @@ impl Scheduler {
     fn next_stop(&mut self, tid: Tid, mut signal: i32) -> Result<Stop, Error> {
         let thread = self.world.thread(tid);
         let single_step_limit = thread.single_step_limit.take();
+        let preempted = thread
+            .load
+            .preemption
+            .take_if(|planned| matches!(planned, Preemption::AfterCall { .. }));
         let record = thread.passed.take();
         let effect = thread.effect.take_if(|(_, result)| result.is_none());
         if record.is_some() || effect.is_some() {
@@ -543,9 +557,12 @@ impl Scheduler {
                     .doing("writing the trace")?;
             }
         }
-        let stepped = single_step_limit
-            .map(|limit| self.slow_points.single_step(&mut self.world, tid, limit));
-        let stop = if let Some(event) = stepped.transpose()?.flatten() {
+        let stop = if let Some(Preemption::AfterCall { steps, stall_ns }) = preempted {
+            let event = preemption::advance(&mut self.world, tid, steps)?;
+            event.map_or(Stop::Stall(stall_ns), Stop::Event)
+        } else if let Some(limit) = single_step_limit
+            && let Some(event) = self.slow_points.single_step(&mut self.world, tid, limit)?
+        {
             Stop::Event(event)
         } else {
             if single_step_limit.is_some() && self.world.is_standalone_command {

@@ -567,6 +567,9 @@ pub const VDSO_FUNCTION_BYTES: usize = 256;
 pub const VDSO_FUNCTIONS: [&str; 3] =
     ["__vdso_clock_gettime", "__vdso_gettimeofday", "__vdso_time"];
 
+/// The virtual time that a read of a clock takes in the vDSO, which is about as long as on Linux.
+pub const CLOCK_READ_NS: i64 = 50;
+
 // The code is data here. It runs only in tracees.
 std::arch::global_asm!(
     ".pushsection .rodata.labrys_vdso, \"a\"",
@@ -599,7 +602,7 @@ std::arch::global_asm!(
     ".popsection",
     size = const VDSO_FUNCTION_BYTES,
     page = const CLOCK_PAGE,
-    reading_ns = const 50,
+    reading_ns = const CLOCK_READ_NS,
     tick_ns = const super::clock::TICK_NS,
     clock_gettime = const libc::SYS_clock_gettime,
 );

@@ -440,8 +440,19 @@ impl<'c> Call<'c> {
         Ok(Disposition::Return(-ERESTARTSYS))
     }
 
+    /// Adds the time for which the call has blocked to the thread's load.
+    fn account_for_wait(&mut self) {
+        let Some(blocked_at_ns) = self.pending.blocked_at_ns else { return };
+        let time_ns = self.world.now_ns - blocked_at_ns;
+        let load = &mut self.world.thread(self.tid).load;
+        if self.pending.is_backoff { load.note_run(time_ns) } else { load.note_wait(time_ns) }
+    }
+
     /// Applies the step. Returns whether the thread can go on.
     pub fn finish(mut self, step: Disposition) -> Result<bool, Error> {
+        if let Disposition::Pass | Disposition::Return(_) = step {
+            self.account_for_wait();
+        }
         match step {
             Disposition::Pass => {
                 assert!(!self.has_executed, "the call would be carried out twice");
@@ -461,6 +472,7 @@ impl<'c> Call<'c> {
                     self.world.enter_again(self.tid, self.pending.registers)?;
                 }
                 self.pending.is_first_attempt = false;
+                self.pending.blocked_at_ns.get_or_insert(self.world.now_ns);
                 let thread = self.world.thread(self.tid);
                 thread.free_stops = 0;
                 (thread.state, thread.call) = (State::Blocked(wait), Some(self.pending));

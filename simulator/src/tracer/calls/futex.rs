@@ -8,6 +8,7 @@ use crate::error::Doing;
 use crate::tracer::clock::{ClockKind, Deadline};
 use crate::tracer::maps::Mapping;
 use crate::tracer::memory::{Address, Pointer};
+use crate::tracer::preemption;
 use crate::tracer::sys::Tid;
 use crate::tracer::world::{FutexKey, Queued, World};
 
@@ -133,7 +134,10 @@ fn lock(call: &mut Call<'_>, futex: Futex, waits: bool) -> Outcome {
 fn wake(call: &mut Call<'_>, futex: Futex, most: usize, bits: u32) -> Outcome {
     let mut woken = queue(call.world, key_of(call, futex)?, bits);
     woken.truncate(most);
-    woken.iter().for_each(|&tid| call.world.wake_from_futex(tid));
+    for &tid in &woken {
+        call.world.wake_from_futex(tid);
+        preemption::at_wake(call.world, call.tid, tid);
+    }
     Ok(Disposition::Return(woken.len() as i64))
 }
 

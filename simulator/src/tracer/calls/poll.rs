@@ -75,6 +75,7 @@ fn without_events(
         thread.idle_calls += 1;
     }
     let least_ns = backoff_ns(thread.idle_calls);
+    call.pending.is_backoff = timeout_ns == Some(0);
     call.time_out_after(timeout_ns.map(|timeout_ns| timeout_ns.max(least_ns)));
     Ok(if call.has_timed_out() {
         Readiness::TimedOut
@@ -89,6 +90,7 @@ pub fn sched_yield(call: &mut Call<'_>) -> Outcome {
     let thread = call.world.thread(call.tid);
     thread.idle_calls += u32::from(call.pending.is_first_attempt);
     let timeout_ns = backoff_ns(thread.idle_calls).max(MICROSECOND);
+    call.pending.is_backoff = true;
     call.time_out_after(Some(timeout_ns));
     if call.has_timed_out() { Ok(Disposition::Return(0)) } else { call.block(Vec::new()) }
 }

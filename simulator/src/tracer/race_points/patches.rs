@@ -33,14 +33,18 @@ impl Patches {
         self.0.contains_key(&address)
     }
 
+    /// Returns whether one of these breakpoints is at `address` now.
+    pub fn is_set(&self, tid: Tid, address: Address) -> bool {
+        self.contains(address) && Memory(tid).array(address) == Ok([BREAKPOINT])
+    }
+
     pub fn clear(&self, tid: Tid, address: Address) -> Result<()> {
         replace(tid, address, self.0[&address]).map(drop)
     }
 
     /// Gives the process its original code.
     pub fn clear_all(&self, tid: Tid) -> Result<()> {
-        let mut set =
-            self.0.keys().filter(|&&address| Memory(tid).array(address) == Ok([BREAKPOINT]));
+        let mut set = self.0.keys().filter(|&&address| self.is_set(tid, address));
         set.try_for_each(|&address| self.clear(tid, address))
     }
 

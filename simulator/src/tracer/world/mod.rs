@@ -5,6 +5,7 @@
 //! runs.
 
 mod effects;
+mod load;
 mod process;
 mod thread;
 
@@ -21,6 +22,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
+pub use self::load::{Load, Preemption};
 pub use self::process::{Process, Stat, TICKS_PER_SECOND, Trust};
 pub use self::thread::{
     CallClass, FutexKey, OnStop, Pending, Queued, SinceCall, State, Thread, Wait, Watch,
@@ -456,6 +458,7 @@ impl World {
             single_step_limit: None,
             since_call: SinceCall::default(),
             watch: Watch::default(),
+            load: Load::default(),
             effect: None,
         };
         self.threads.insert(tid, thread);

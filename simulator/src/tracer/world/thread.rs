@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rustix::event::PollFlags;
 
+use super::Load;
 use crate::trace;
 use crate::tracer::clock::Deadline;
 use crate::tracer::random::Streams;
@@ -36,6 +37,7 @@ pub struct Thread {
     pub single_step_limit: Option<u32>,
     pub since_call: SinceCall,
     pub watch: Watch,
+    pub load: Load,
     /// The recorded call that it is completing: the index in [`super::World::effects`], and the
     /// result once that is known. A device may still delay the return.
     pub effect: Option<(usize, Option<i64>)>,
@@ -146,6 +148,10 @@ pub struct Pending {
     pub is_held_back: bool,
     /// When it times out. Computed in the first attempt.
     pub deadline: Option<Deadline>,
+    /// The true time at which it has first blocked.
+    pub blocked_at_ns: Option<i64>,
+    /// Whether it would return at once on Linux, and blocks only to slow down a loop that polls.
+    pub is_backoff: bool,
     pub on_stop: OnStop,
     pub futex: Queued,
     /// The reading end of the FIFO that it opens.
@@ -166,6 +172,8 @@ impl Pending {
             is_first_attempt: true,
             is_held_back: false,
             deadline: None,
+            blocked_at_ns: None,
+            is_backoff: false,
             on_stop: OnStop::GoesOn,
             futex: Queued::No,
             fifo: None,

@@ -1,6 +1,8 @@
 //! Runs the programs in `programs/` under the supervisor.
 #![cfg(target_arch = "x86_64")]
 
+mod busy;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -32,11 +34,17 @@ struct Run {
 
 impl Run {
     fn new(seed: u64, arguments: &[&str]) -> Run {
+        Run::with_files(seed, arguments, Vec::new())
+    }
+
+    /// Runs a program of `programs/` beside copies of further `files`.
+    fn with_files(seed: u64, arguments: &[&str], mut files: Vec<PathBuf>) -> Run {
         let directory = TempDir::new().unwrap();
         let work = directory.path().join("work");
         std::fs::create_dir(&work).unwrap();
-        for name in ["inside.py", arguments[0]] {
-            std::fs::copy(programs().join(name), work.join(name)).unwrap();
+        files.extend(["inside.py", arguments[0]].map(|name| programs().join(name)));
+        for file in files {
+            std::fs::copy(&file, work.join(file.file_name().unwrap())).unwrap();
         }
         let mut command = Command::new(env!("CARGO_BIN_EXE_supervise"));
         let output = command
@@ -240,7 +248,7 @@ fn passed(results: &str) -> BTreeSet<&str> {
 #[ignore = "slow: runs 2,000 of CPython's tests twice"]
 fn the_tests_of_cpython_differ_only_as_listed() {
     let listed =
-        include_str!("cpython-differences.txt").lines().filter(|line| line.starts_with("test."));
+        include_str!("../cpython-differences.txt").lines().filter(|line| line.starts_with("test."));
     let listed: Vec<_> = listed.into_iter().collect();
     for module in CPYTHON_MODULES.split_whitespace() {
         // Some of the listed tests would end the run.
