@@ -49,7 +49,7 @@ func loop(shape string, done *int32) {
 	case "lock":
 		repeat(func() { mutex.Lock(); garbage = nil; mutex.Unlock() })
 	case "hold":
-		repeat(func() { mutex.Lock(); must(syscall.Select(0, nil, nil, nil, &syscall.Timeval{})); mutex.Unlock() })
+		repeat(func() { mutex.Lock(); _, _ = syscall.Select(0, nil, nil, nil, &syscall.Timeval{}); mutex.Unlock() })
 	case "nap":
 		repeat(func() { mutex.Lock(); time.Sleep(time.Millisecond); mutex.Unlock() })
 	case "call":
