@@ -129,6 +129,8 @@ struct State {
     verdicts: Vec<Verdict>,
     /// Whether any shard has a point to try.
     has_points: bool,
+    /// See [`points::Listing::left_out`].
+    left_out: Option<String>,
     has_error: bool,
 }
 
@@ -330,7 +332,8 @@ impl Sweeper<'_> {
     /// Tries this shard's points of the `first` run.
     fn try_all(&self, first: &RunDirectory, state: &mut State) -> Result<()> {
         let [earlier, idle, later] = first.messages().map(read_messages);
-        let all = points::points(&earlier?, &idle?, &later?);
+        let points::Listing { points: all, left_out } = points::list(&earlier?, &idle?, &later?);
+        state.left_out = left_out;
         state.has_points = !all.is_empty();
         // Assign points to shards by name rather than by position, because two machines' lists may
         // differ slightly.
@@ -697,6 +700,9 @@ impl Sweeper<'_> {
             not_checked(format!(
                 "violations that appear more than {wait} after a fault (--recovery-timeout)"
             ));
+        }
+        if let Some(what) = &state.left_out {
+            not_checked(what.clone());
         }
         for point in &state.missed {
             not_checked(format!(

@@ -19,13 +19,14 @@ const MAX_REPEATS: u32 = 20;
 /// When two messages are equivalent, so that only the first gets a fault.
 #[derive(Clone, Copy)]
 enum Same {
-    /// They pass between the same roles.
-    Link,
     /// They have the same name.
     Name,
     /// They have the same name and the same [path](Site::path). `COMMIT` after `INSERT orders`
     /// differs from `COMMIT` after `UPDATE accounts`.
     Path,
+    /// They have the same name, and [nothing was stored](Site::is_stored). Otherwise as for
+    /// [`Same::Never`].
+    UnlessStored,
     /// Never, but at most [`MAX_REPEATS`] with the same name get a fault.
     Never,
 }
@@ -42,16 +43,20 @@ struct Rule {
 
 /// The rules of each action, in the order in which they are tried. Each comment names the bugs that
 /// the rules below it look for.
-const RULES: [Rule; 12] = [
+const RULES: [Rule; 14] = [
     // Work that is half done.
     Rule { is_request: true, action: Kill, is_after: true, same: Same::Path },
     // A job that was taken, but not begun.
     Rule { is_request: true, action: Kill, is_after: false, same: Same::Name },
     // An acknowledgement that comes too early, or never.
     Rule { is_request: false, action: Kill, is_after: true, same: Same::Name },
-    Rule { is_request: false, action: Kill, is_after: false, same: Same::Link },
+    // A retry of a write whose server has died before its reply. The caller then sees the end of
+    // the stream and refused connections, and not the reset of a cut.
+    Rule { is_request: false, action: Kill, is_after: false, same: Same::Name },
+    Rule { is_request: false, action: Kill, is_after: false, same: Same::Path },
     // A repeated statement, which may be all of a deposit but half of a transfer.
     Rule { is_request: true, action: Kill, is_after: true, same: Same::Never },
+    Rule { is_request: false, action: Kill, is_after: false, same: Same::UnlessStored },
     // A write that is based on a stale read. This needs a concurrent writer, started by some
     // earlier request.
     Rule { is_request: true, action: Delay, is_after: false, same: Same::Path },
@@ -86,16 +91,39 @@ struct Site<'a> {
     /// Whether the server has written to a file between the request and the reply.
     is_stored: bool,
     is_poll: bool,
-    /// The sender's previous request, and its last two that were stored. Polls do not count.
+    /// The sender's previous request, and its last two that were stored. Polls do not count. A
+    /// reply has the path of its request.
     path: [String; 3],
 }
 
 impl Site<'_> {
+    /// Returns the fault of a rule at this message, or `None` if the rule is for other messages.
+    fn point(&self, rule: &Rule) -> Option<SweepPoint> {
+        let Rule { is_request, action, is_after, .. } = *rule;
+        // Losing a reply is the same as a cut after its request, but the driver's own requests get
+        // no faults.
+        let is_tried_at_request =
+            action == Cut && self.message.request.is_some() && self.message.receiver != CLIENTS;
+        if self.message.is_request != is_request || is_tried_at_request {
+            return None;
+        }
+        let at = MessagePoint { is_after, message: self.name.clone(), skipped: self.skipped };
+        Some(SweepPoint { action, at })
+    }
+
     fn identity(&self, same: Same) -> (Vec<&String>, bool) {
         match same {
-            Same::Link => (vec![&self.message.sender, &self.message.receiver], false),
-            Same::Name | Same::Never => (vec![&self.name], self.is_stored),
+            Same::Name | Same::UnlessStored | Same::Never => (vec![&self.name], self.is_stored),
             Same::Path => (self.path.iter().chain([&self.name]).collect(), self.is_stored),
+        }
+    }
+
+    /// Returns whether it gets a fault even if an earlier message has the same identity.
+    fn is_distinct(&self, same: Same) -> bool {
+        match same {
+            Same::Name | Same::Path => false,
+            Same::UnlessStored => self.is_stored && self.skipped < MAX_REPEATS,
+            Same::Never => self.skipped < MAX_REPEATS,
         }
     }
 
@@ -114,24 +142,47 @@ impl Site<'_> {
     }
 }
 
-/// Returns the points of the `second` execution, the most promising first. The `first` shows which
-/// words are only data, and `idle` has what flowed between the two. O(messages × kinds).
-pub(super) fn points(first: &[Message], idle: &[Message], second: &[Message]) -> Vec<SweepPoint> {
+/// What a sweep tries, and what it does not.
+pub(super) struct Listing {
+    /// The points, the most promising first.
+    pub points: Vec<SweepPoint>,
+    /// The faults that are no points, for the list of what was not checked.
+    pub left_out: Option<String>,
+}
+
+/// Lists the points of the `second` execution. The `first` shows which words are only data, and
+/// `idle` has what flowed between the two. O(messages × kinds).
+pub(super) fn list(first: &[Message], idle: &[Message], second: &[Message]) -> Listing {
     let sites = sites(first, idle, second);
+    let points = points(&sites);
+    Listing { left_out: left_out(&sites, &points), points }
+}
+
+/// Describes the faults that only an equivalent message gets. Polls are not worth a mention.
+fn left_out(sites: &[Site<'_>], points: &[SweepPoint]) -> Option<String> {
+    let listed: BTreeSet<_> = points.iter().map(SweepPoint::to_string).collect();
+    let mut missing = BTreeSet::new();
+    for site in sites.iter().filter(|site| !site.is_poll) {
+        let all = RULES.iter().filter_map(|rule| site.point(rule));
+        missing.extend(all.map(|point| point.to_string()).filter(|name| !listed.contains(name)));
+    }
+    let example = missing.first()?;
+    Some(format!(
+        "faults at messages that repeat an earlier one: {}, such as `{example}` (name them in \
+         `sweep`)",
+        missing.len()
+    ))
+}
+
+fn points(sites: &[Site<'_>]) -> Vec<SweepPoint> {
     let mut points = Vec::new();
-    for (rank, Rule { is_request, action, is_after, same }) in RULES.into_iter().enumerate() {
+    for (rank, rule) in RULES.iter().enumerate() {
         let mut seen = BTreeSet::new();
-        for site in sites.iter().filter(|site| site.message.is_request == is_request) {
-            // Losing a reply is the same as a cut after its request, but the driver's own requests
-            // get no faults.
-            let is_tried_at_request =
-                action == Cut && site.message.request.is_some() && site.message.receiver != CLIENTS;
-            let is_distinct = matches!(same, Same::Never) && site.skipped < MAX_REPEATS;
-            if !is_tried_at_request && (seen.insert(site.identity(same)) || is_distinct) {
-                let at =
-                    MessagePoint { is_after, message: site.name.clone(), skipped: site.skipped };
+        for site in sites {
+            let Some(point) = site.point(rule) else { continue };
+            if seen.insert(site.identity(rule.same)) || site.is_distinct(rule.same) {
                 let order = (rank, !site.is_stored, site.intent());
-                points.push((site.promise(), order, SweepPoint { action, at }));
+                points.push((site.promise(), order, point));
             }
         }
     }
@@ -160,6 +211,7 @@ fn sites<'a>(first: &[Message], idle: &[Message], second: &'a [Message]) -> Vec<
     }
     let mut last_on = BTreeMap::new();
     let mut paths: BTreeMap<&str, [String; 3]> = BTreeMap::new();
+    let mut path_of_request = BTreeMap::new();
     let mut counts: BTreeMap<[String; 3], u32> = BTreeMap::new();
     let mut sites = Vec::new();
     for (message, is_stored) in second.iter().zip(are_stored(second)) {
@@ -175,18 +227,26 @@ fn sites<'a>(first: &[Message], idle: &[Message], second: &'a [Message]) -> Vec<
             let is_soon = message.time_ns - previous.time_ns < SAME_MESSAGE_NS;
             is_soon && !previous.is_request && !message.is_request
         });
-        if message.sender == CLIENTS || is_rest_of_reply {
+        // A server may write between two parts of a reply, or between the replies to a pipeline.
+        let follows_write = is_rest_of_reply
+            && previous.is_some_and(|previous| message.disk_writes > previous.disk_writes);
+        if message.sender == CLIENTS || (is_rest_of_reply && !follows_write) {
             continue;
         }
         let is_poll = polls.contains(&(message.full_name(), is_stored));
+        let is_stored = is_stored || follows_write;
         let path = paths.entry(&message.sender).or_default();
+        if message.is_request {
+            path_of_request.insert(message.connection, path.clone());
+        }
         sites.push(Site {
             message,
             name: name.clone(),
             skipped,
             is_stored,
             is_poll,
-            path: path.clone(),
+            // The driver's requests have none.
+            path: path_of_request.get(&message.connection).cloned().unwrap_or_default(),
         });
         // A worker polls whenever it is idle, so that says nothing about what it is doing.
         if message.is_request && !is_poll {
@@ -278,7 +338,7 @@ mod tests {
 
     fn listed(first: &[&str], idle: &[&str], second: &[&str]) -> Vec<String> {
         let [first, idle, second] = [first, idle, second].map(conversation);
-        points(&first, &idle, &second).iter().map(SweepPoint::to_string).collect()
+        list(&first, &idle, &second).points.iter().map(SweepPoint::to_string).collect()
     }
 
     fn kills_after(first: &[&str], idle: &[&str], second: &[&str]) -> Vec<String> {
@@ -353,6 +413,42 @@ mod tests {
         let all = listed(&kinds, &poll, &kinds);
         let cuts = all.iter().filter_map(|point| point.strip_prefix("cut after app to db: COMMIT"));
         assert_eq!(cuts.collect::<Vec<_>>(), [" #2", " #3", " #4", " #5", ""]);
+    }
+
+    fn crashes_before_replies(messages: &[Message]) -> Vec<String> {
+        let all = list(messages, &[], messages).points.into_iter().map(|point| point.to_string());
+        all.filter_map(|point| Some(point.strip_prefix("kill before db to app: ")?.to_owned()))
+            .collect()
+    }
+
+    #[test]
+    fn a_server_dies_before_its_reply_to_each_write() {
+        let replies = |kinds: &[&str]| crashes_before_replies(&conversation(kinds));
+        assert_eq!(replies(&["GET a", "PUT b"]), ["reply to PUT b", "reply to GET a"]);
+        assert_eq!(replies(&["PUT b!"; 9]).len(), 9);
+        let transactions = ["INSERT a", "COMMIT", "INSERT b", "COMMIT"];
+        assert!(replies(&transactions).contains(&"reply to COMMIT #2".to_owned()));
+    }
+
+    #[test]
+    fn a_server_dies_between_the_parts_of_a_reply_if_it_has_written() {
+        for (disk_writes, points) in [(0, 1), (1, 2)] {
+            let mut messages = conversation(&["PUT b"]);
+            messages.push(Message { request: None, disk_writes, ..messages[1].clone() });
+            assert_eq!(crashes_before_replies(&messages).len(), points);
+        }
+    }
+
+    #[test]
+    fn faults_that_are_no_points_are_counted() {
+        let left_out = |kinds: &[&str], idle: &[&str]| {
+            let messages = conversation(kinds);
+            list(&messages, &conversation(idle), &messages).left_out
+        };
+        assert_eq!(left_out(&["GET a", "PUT b!"], &[]), None);
+        assert_eq!(left_out(&["GET a"; 30], &["GET a"]), None);
+        let text = left_out(&["PUT b!"; 2], &[]).unwrap();
+        assert!(text.contains(": 5, such as `cut before app to db: PUT b #2`"), "{text}");
     }
 
     #[test]
