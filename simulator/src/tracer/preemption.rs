@@ -94,11 +94,15 @@ fn any_scale(random: &mut CheapRng, bits: u32) -> u32 {
 /// Notes that `waker` wakes a thread from a futex. If that one seems to lose each race for a lock,
 /// it may run before the waker goes on.
 pub fn at_wake(world: &mut World, waker: Tid, woken: Tid) {
+    let process = world.process_of(waker);
+    // Go's futexes only park idle threads, and its locks hand themselves over.
+    if process.trust == Trust::Controller || process.is_go() {
+        return;
+    }
+    world.thread(waker).load.fruitless_wakes = 0;
     let load = &mut world.thread(woken).load;
     load.fruitless_wakes = load.fruitless_wakes.saturating_add(1);
-    if load.fruitless_wakes <= MAX_FRUITLESS_WAKES
-        || world.process_of(waker).trust == Trust::Controller
-    {
+    if load.fruitless_wakes <= MAX_FRUITLESS_WAKES {
         return;
     }
     let thread = world.thread(waker);

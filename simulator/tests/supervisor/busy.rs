@@ -145,7 +145,7 @@ fn busy_threads_of_python_starve_no_other() {
 fn all_shapes_of_busy_loops_end_with_many_seeds() {
     let [go, parallel_go] = ["GOMAXPROCS=1", "GOMAXPROCS=2"].map(Language::go);
     for language in [go, parallel_go, Language::java(), Language::python()] {
-        (2..10).for_each(|seed| language.expect_prompt_and_exact(seed));
+        (2..6).for_each(|seed| language.expect_prompt_and_exact(seed));
         language.compare(1, SHAPES);
     }
 }

@@ -89,9 +89,7 @@ pub fn nanosleep(
     time: Pointer<timespec>,
     remaining: Pointer<timespec>,
 ) -> Outcome {
-    if call.pending.is_first_attempt
-        && call.world.process_of(call.tid).exact_sysmon_sleeps.is_some()
-    {
+    if call.pending.is_first_attempt && call.world.process_of(call.tid).is_go() {
         let time_ns = call.memory.get(time)?.to_ns()?;
         let is_sysmon_sleep = (0..=8).any(|doublings| time_ns == SYSMON_SLEEP_NS << doublings);
         match &mut call.world.process_of(call.tid).exact_sysmon_sleeps {

@@ -3,9 +3,10 @@
 
 use crate::tracer::clock::MILLISECOND;
 
-/// A thread is busy once it has run for so much longer than it has waited. This is the time slice
-/// of a goroutine. It takes 10,000 ordinary calls, so a thread that serves requests never is.
-const BUSY_NS: i64 = 10 * MILLISECOND;
+/// A thread is busy once it has run for so much longer than it has waited. A lower limit would
+/// end starvation sooner, but include a thread that spins while a slow point stalls another for up
+/// to 20 ms. It takes 25,000 ordinary calls, so a thread that serves requests never reaches it.
+const BUSY_NS: i64 = 25 * MILLISECOND;
 
 #[derive(Default)]
 pub struct Load {
@@ -14,7 +15,8 @@ pub struct Load {
     balance_ns: i64,
     /// The time for which it has run or polled since its last preemption was planned.
     pub since_preemption_ns: i64,
-    /// How often it has been woken from a futex since it last made another kind of call.
+    /// How often it has been woken from a futex since it last woke another thread, or made
+    /// another kind of call.
     pub fruitless_wakes: u32,
     /// Where it stalls next.
     pub preemption: Option<Preemption>,

@@ -61,6 +61,12 @@ pub struct Process {
     pub session: Tid,
 }
 
+impl Process {
+    pub fn is_go(&self) -> bool {
+        self.exact_sysmon_sleeps.is_some()
+    }
+}
+
 /// Fields of the real `/proc/TID/stat`.
 pub struct Stat {
     pub state: char,
