@@ -6,6 +6,7 @@
 
 mod options;
 mod outcome;
+mod progress;
 pub mod terminal;
 
 use anyhow::{Result, anyhow};
@@ -21,6 +22,7 @@ use serde::Deserialize;
 
 pub use self::options::Switches;
 pub use self::outcome::TestOutcome;
+use self::progress::Progress;
 use crate::follow_up::Announce;
 use crate::{Seeds, Series, SeriesObserver, Tester, random_seed};
 
@@ -76,7 +78,14 @@ pub fn run(
     }
     let run_request = RunRequest::new(options);
     let series = Series { keep_going: false, ..Series::of(seeds) };
-    let observer = SeriesObserver { announce, ..SeriesObserver::default() };
+    let progress = Progress::start(&request.name);
+    // On real nodes, the test's own output shows that it is alive.
+    let on_progress = |seed, activity: &str| {
+        if switches.is_simulated {
+            progress.show(seed, activity);
+        }
+    };
+    let observer = SeriesObserver { on_progress: &on_progress, announce, ..SeriesObserver::default() };
     let mut runs = tester.run_series(&run_request, &series, &observer);
     let validity = crate::validity_of(&runs);
     let deciding = runs.iter().position(|run| run.is(Validity::Invalid));
