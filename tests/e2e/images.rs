@@ -49,6 +49,9 @@ const TEST: &str =
 const POWER_CUT: &str = "faults = [{ at-ms = 1000, duration-ms = 300, kind = 'power-cut', loss = \
     'everything', target = '#1' }]";
 
+const NO_IMAGE_IN_DOCKER: &str = "echo 'Error response from daemon: No such image: db' >&2; exit 1";
+const NO_IMAGE_IN_PODMAN: &str = "echo 'Error: db: image not known' >&2; exit 125";
+
 /// A directory with an image, a description and a cache.
 struct Project(TempDir);
 
@@ -57,7 +60,15 @@ impl Project {
         let project = Project(tempfile::tempdir().unwrap());
         project.shell(BUILD);
         project.write("faults.toml", POWER_CUT);
+        project.stand_in("docker", NO_IMAGE_IN_DOCKER);
+        project.stand_in("podman", NO_IMAGE_IN_PODMAN);
         project
+    }
+
+    /// Puts a script in the place of a tool.
+    fn stand_in(&self, tool: &str, script: &str) {
+        self.shell(&format!("mkdir -p bin; touch bin/{tool}; chmod +x bin/{tool}"));
+        self.write(&format!("bin/{tool}"), &format!("#!/bin/sh\n{script}\n"));
     }
 
     fn path(&self) -> &Path {
@@ -255,20 +266,39 @@ fn images_come_from_a_registry_or_a_local_engine_and_are_cached() {
     );
 
     // A stand-in for the client of an engine, which now has an image of that name.
-    project.shell(
-        "mkdir bin; skopeo copy -q oci:layout:db docker-archive:saved.tar; echo sha256:1 > id",
+    project.shell("skopeo copy -q oci:layout:db docker-archive:saved.tar; echo sha256:1 > id");
+    project.stand_in(
+        "docker",
+        "case $1 in image) cat ~/id;; save) cp ~/saved.tar \"${2#--output=}\";; esac",
     );
-    project.write(
-        "bin/docker",
-        "#!/bin/sh\ncase $1 in image) cat ~/id;; save) cp ~/saved.tar \"${2#--output=}\";; esac",
-    );
-    project.shell("chmod +x bin/docker");
     assert_eq!([fetches(), fetches()], [true, false]);
     project.write("id", "sha256:2");
     assert!(
         fetches()
             && project.read("labrys-runs/latest/nodes/n1/system.log").contains("Ready to accept")
     );
+}
+
+#[test]
+fn a_registry_is_asked_only_if_no_engine_may_have_the_image() {
+    const REFUSAL: &str = "echo 'permission denied at the socket' >&2; exit 1";
+    const ASKED: &str = "the registry was asked";
+    let project = Project(tempfile::tempdir().unwrap());
+    project.stand_in("skopeo", &format!("echo {ASKED} >&2; exit 1"));
+    for (docker, podman, image, words) in [
+        (REFUSAL, NO_IMAGE_IN_PODMAN, "db:1", ["`docker`", "permission denied", "docker://db:1"]),
+        (NO_IMAGE_IN_DOCKER, REFUSAL, "db:1", ["`podman`", "permission denied", "docker://db:1"]),
+        (NO_IMAGE_IN_DOCKER, NO_IMAGE_IN_PODMAN, "db:1", [ASKED; 3]),
+        (REFUSAL, REFUSAL, "docker://db:1", [ASKED; 3]),
+        (REFUSAL, REFUSAL, "db@sha256:0f", [ASKED; 3]),
+    ] {
+        project.stand_in("docker", docker);
+        project.stand_in("podman", podman);
+        project.describe(&format!("image = '{image}'"));
+        for command in ["system pull .", "test --system .", "sim --system ."] {
+            project.labrys(command).expect_code(ENVIRONMENT).expect_words(&words);
+        }
+    }
 }
 
 #[requires("skopeo", "umoci", "redis-server")]

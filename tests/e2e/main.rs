@@ -44,6 +44,7 @@ mod races;
 mod real_nodes;
 mod recorders;
 mod release;
+mod restricted_namespaces;
 mod roles;
 mod safety;
 mod secrets;

@@ -10,7 +10,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::common::{
-    Finished, INVALID, Process, UNKNOWN, eventually, finish, labrys, nothing, root, run,
+    Finished, INVALID, Process, UNKNOWN, USAGE, eventually, finish, labrys, nothing, root, run,
 };
 
 const SMALL: &str = "--system ./db --swarm false --seed 1 --nodes 1 --nemesis none";
@@ -160,6 +160,109 @@ fn the_password_of_a_client_is_secret_without_being_declared() {
     assert!(node_log(project).contains("postgres is not postgres"));
     nothing(files_with(project, "password=postgres")).unwrap();
     run(project, &format!("{small} --option password=guest")).expect_code(0);
+}
+
+/// A node that prints its token, keeps it in its data, and panics, so that the run keeps all.
+const TELLER: &str = "start = ['sh', '-c', '[ -z $TOKEN ] || { mkdir -p {data}; \
+    echo $TOKEN > {data}/kept; echo panic: token $TOKEN; }; exec sleep 600']";
+
+/// A test or a fault that restarts the node with a token, which it makes up.
+const STARTER: &str = r#"
+def restart_with_token(cluster, random):
+    node = cluster.nodes[0]
+    node.kill()
+    node.start(environment={"TOKEN": "hunter" + "2-late"})
+    node.log.wait_for("panic")
+if __name__ == "__main__":
+    import json, os, socket
+    with socket.socket(socket.AF_UNIX) as control:
+        control.connect(os.environ["LABRYS_CONTROL"])
+        lines = control.makefile("rw")
+        for call in [
+            {"call": "begin", "fault": {"kind": "kill", "target": "all"}},
+            {"call": "start", "nodes": ["n1"], "environment": {"TOKEN": "hunter" + "2-late"}},
+            {"call": "wait", "until": {"for": "log", "node": "n1", "pattern": "panic"}},
+        ]:
+            print(json.dumps(call), file=lines, flush=True)
+            assert "ok" in json.loads(lines.readline())
+"#;
+
+#[test]
+#[requires("python3")]
+fn a_declared_secret_is_masked_wherever_it_is_set() {
+    let idle = "nemesis = ['none']\ncommand = ['true']";
+    let test = "own-test = 't'\ntime-limit = '60s'\ncommand = ['python3', 'starter.py']";
+    let fault = "own-faults.restart-with-token = 'starter.py'\nworkload = 'none'\n\
+                 faults = [{ at-ms = 0, duration-ms = 50, kind = 'restart-with-token' }]";
+    for (setting, campaign) in [
+        ("roles.db.environment.TOKEN = '{token}'", idle),
+        ("roles.db = { variables.own = ['a-{token}'], environment.TOKEN = '{own}' }", idle),
+        ("environment.TOKEN = '{token}-{seed}'", idle),
+        (
+            "roles.db = {}\njobs.seed.environment.TOKEN = '{token}'\n\
+             jobs.seed.start = ['sh', '-c', 'echo token $TOKEN']",
+            idle,
+        ),
+        ("", test),
+        ("", fault),
+    ] {
+        for command in ["test", "sim"] {
+            let project =
+                project(&format!("secrets = ['TOKEN']\noptions.token = {{}}\n{TELLER}\n{setting}"));
+            let project = project.path();
+            fs::write(project.join("starter.py"), STARTER).unwrap();
+            let limit = if campaign == test { "" } else { "time-limit = '200ms'" };
+            fs::write(project.join("c.toml"), format!("{limit}\n{campaign}")).unwrap();
+            let option = if setting.is_empty() { "" } else { "--option token=hunter2-given" };
+            let line = format!("{command} c.toml --system ./db --seed 1 --nodes 1 {option}");
+            let finished = run(project, line.trim_end());
+            let case = format!("{command}, {setting}, {campaign}: {finished:?}");
+            assert!(!files_with(project, "token [****").is_empty(), "{case}");
+            assert_eq!(files_with(project, "hunter2"), [""; 0], "{case}");
+            assert!(!finished.printed().contains("hunter2"), "{case}");
+        }
+    }
+}
+
+#[test]
+fn a_secret_that_nothing_can_set_is_refused() {
+    let project =
+        project("start = ['sleep', '600']\nsecrets = ['DB_TOKN']\nenvironment.DB_TOKEN = ''");
+    let project = project.path();
+    fs::write(project.join("c.toml"), "own-test = 't'\ncommand = ['true']").unwrap();
+    for line in ["test --system db", "sim --system db", "sim c.toml --system db", "system check db"]
+    {
+        run(project, line).expect_one_clear_error(USAGE, &["`DB_TOKN`", "Write `DB_TOKEN`"]);
+    }
+    let project = self::project(
+        "start = ['sleep', '600']\nsecrets = ['unset', 'AT_TIMES', 'EMPTY']\n\
+         options.unset = {}\npass-environment = ['AT_TIMES']",
+    );
+    let mut simulate = labrys(project.path(), &format!("sim {SMALL} --time-limit 100ms -- true"));
+    finish(simulate.env("EMPTY", "")).expect_code(0);
+}
+
+#[test]
+fn an_option_in_a_header_is_secret_unless_the_header_is_plain() {
+    for (header, value, is_kept) in [
+        ("X-Api-Key = '{token}'", "hunter2-given", false),
+        ("Cookie = 'a={outer}; b=1'", "hunter2-given", false),
+        ("Authorization = 'Token {token} realm'", "hunter2-given", false),
+        ("X-Api-Key = '{token}'", "ab", false),
+        ("Accept = '{token}'", "text/plain", true),
+    ] {
+        let project = project(&format!(
+            "start = ['sleep', '600']\noptions.token = {{}}\nwords.outer = ['{{token}}']\n\
+             client.http = {{ read = 'GET /{{key}}', write = 'PUT /{{key}} {{value}}', \
+             headers = {{ {header} }} }}"
+        ));
+        let project = project.path();
+        let small = "--time-limit 100ms --recovery-timeout 1s --concurrency 1 --rate 10";
+        let finished = run(project, &format!("sim {SMALL} {small} --option token={value}"));
+        let config = fs::read_to_string(project.join("labrys-runs/latest/test.toml"));
+        assert!(config.is_ok_and(|text| text.contains("token=")), "{header}: {finished:?}");
+        assert_eq!(!files_with(project, &format!("token={value}")).is_empty(), is_kept, "{header}");
+    }
 }
 
 /// A client with one register, which is its own server. With `STALE`, it loses later writes.

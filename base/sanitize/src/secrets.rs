@@ -15,14 +15,19 @@
 //! A password that nobody has declared is often a common word, as in
 //! `postgres://postgres:postgres@host`. It is then removed only where it is certainly the password.
 //!
+//! A [declared](declare) variable may get further values while a run goes on: see
+//! [`register_variables`].
+//!
 //! The registry of secrets is global, so that a secret cannot leak because a caller forgot to pass
 //! the registry to the code that writes.
 
 mod files;
+mod late;
 mod masks;
 mod urls;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
 use std::io;
 use std::process::Command;
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
@@ -30,6 +35,10 @@ use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use serde_json::Value;
 
 pub use self::files::mask_files;
+pub use self::late::{
+    LateSecrets, adopt, adopt_shared, check_variables, collect_late, declare, register_variables,
+    share_late,
+};
 pub use self::masks::{Stream, mask, mask_distinctly};
 use self::urls::url_passwords;
 
@@ -42,6 +51,8 @@ const URL_PASSWORD: &str = "URL_PASSWORD";
 const OPTION: &str = "_OPTION_";
 /// Name, after the prefix, of the variables that hold passwords which a description spells out.
 const DESCRIBED: &str = "_DESCRIBED";
+/// Start, after the prefix, of the variables of the secrets that became known during a run.
+const LATE: &str = "_LATE_";
 /// Minimum length of a secret. A shorter one would also match unrelated text.
 const MIN_BYTES: usize = 6;
 /// Maximum length of a secret.
@@ -57,6 +68,10 @@ struct Registry {
     described: BTreeSet<String>,
     /// The number of the mask of each text that has been masked.
     numbers: BTreeMap<Vec<u8>, usize>,
+    /// The names of the nodes' variables whose values are secret.
+    declared: BTreeSet<String>,
+    /// The file from which other processes learn each new late secret.
+    listener: Option<File>,
 }
 
 /// Where a secret is removed. The name of its variable says so, which is all that a child process
@@ -136,14 +151,21 @@ pub fn register_url_passwords(text: &str) {
     }
 }
 
-/// Returns the environment variables that pass all registered secrets to a child process of Labrys.
+/// Returns the environment variables that pass the registered secrets to a child process of Labrys.
+///
+/// The late ones are left out. A simulated run depends on its environment, which must therefore not
+/// depend on earlier runs.
 pub fn environment() -> BTreeMap<String, String> {
-    registry().variables.clone()
+    let mut variables = registry().variables.clone();
+    variables.retain(|variable, _| !variable[PREFIX.len()..].starts_with(LATE));
+    variables
 }
 
-/// Returns whether `value` was [registered](register) as the secret called `name`.
+/// Returns whether `value` was [registered](register) as a secret called `name`.
 pub fn is_declared(name: &str, value: &str) -> bool {
-    registry().variables.get(&variable_for(name)).is_some_and(|secret| secret == value)
+    let registry = registry();
+    let mut values = variables_for(name).map_while(|variable| registry.variables.get(&variable));
+    values.any(|secret| secret == value)
 }
 
 /// Returns whether a variable of [`environment`] is only for Labrys's own processes. Nobody has
@@ -237,13 +259,8 @@ impl<W: io::Write> io::Write for MaskingWriter<W> {
 
 impl Registry {
     fn insert(&mut self, name: &str, value: &str) {
-        let first = variable_for(name);
-        // One option can have several secret values, e.g. when a gate runs several campaigns. Later
-        // values get the suffixes `_2`, `_3` and so on.
-        let mut variables =
-            std::iter::once(first.clone()).chain((2..).map(|n| format!("{first}_{n}")));
-        if let Some(free) =
-            variables.find(|variable| self.variables.get(variable).is_none_or(|old| old == value))
+        if let Some(free) = variables_for(name)
+            .find(|variable| self.variables.get(variable).is_none_or(|old| old == value))
         {
             self.variables.insert(free, value.to_owned());
         }
@@ -325,8 +342,11 @@ fn normalized(name: &str) -> String {
     name.to_ascii_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_")
 }
 
-fn variable_for(name: &str) -> String {
-    format!("{PREFIX}{}", normalized(name))
+/// Returns the variables for the values of the secret `name`. It can have several, e.g. one for
+/// each role or campaign. Later values get the suffixes `_2`, `_3` and so on.
+fn variables_for(name: &str) -> impl Iterator<Item = String> {
+    let first = format!("{PREFIX}{}", normalized(name));
+    std::iter::once(first.clone()).chain((2..).map(move |number| format!("{first}_{number}")))
 }
 
 fn scope_of(variable: &str) -> Scope<'_> {

@@ -91,7 +91,7 @@ fn namespaces(isolation: Result<&TestNamespaces, &anyhow::Error>) -> ProbeResult
         }
         Ok(_) => Ok("created as root".to_owned()),
         Err(error) => Err(match error.downcast_ref() {
-            Some(NoNamespaces { errno, why, fix }) => missing(format!("{errno}: {why}"), fix),
+            Some(NoNamespaces { failure, why, fix }) => missing(format!("{failure}: {why}"), fix),
             None => missing(format!("{error:#}"), ""),
         }),
     }
@@ -357,7 +357,6 @@ mod tests {
 
     use labrys_catalog::description::Description;
     use labrys_testbed::probe::{Probe, ProbeStatus};
-    use nix::errno::Errno;
 
     use super::*;
 
@@ -369,7 +368,7 @@ mod tests {
     fn without_namespaces_dependent_probes_are_not_tested() {
         let why = "forbidden".to_owned();
         let fix = "allow it".to_owned();
-        let error = anyhow::Error::new(NoNamespaces { errno: Errno::EPERM, why, fix });
+        let error = anyhow::Error::new(NoNamespaces { failure: "EPERM".to_owned(), why, fix });
         let text = "summary = 'x'\nport = 1\nclient = ['x']\nstart = ['x']";
         let description = Description::parse(text, Path::new("x.toml")).expect("a description");
         let system = System {

@@ -123,7 +123,7 @@ impl LocalTestbed {
         hosts.iter().try_for_each(|host| host.in_network(disable_ipv6))?;
         ip::set_nodes_up(&config.nodes)?;
         wait_until_reachable(&config.nodes, &hosts)?;
-        Ok(LocalTestbed::new(hosts, config))
+        LocalTestbed::new(hosts, config)
     }
 
     /// Like [`LocalTestbed::netns`], with the simulator's machines in place of namespaces. Fails
@@ -133,13 +133,15 @@ impl LocalTestbed {
             .context("this process does not run under the supervisor")?;
         let nodes = nodes_of(names, nodes_directory)?;
         let config = NetnsTestbedConfig { identity: identity_of(&[])?, nodes, is_supervised: true };
-        Ok(LocalTestbed::new(local_hosts(&config)?, config))
+        LocalTestbed::new(local_hosts(&config)?, config)
     }
 
-    fn new(hosts: Vec<LocalHost>, config: NetnsTestbedConfig) -> LocalTestbed {
+    fn new(hosts: Vec<LocalHost>, config: NetnsTestbedConfig) -> Result<LocalTestbed> {
+        // Both kinds have a `/run` of their own, and a nemesis in another process.
+        labrys_sanitize::secrets::share_late().context("sharing the secrets of the run")?;
         let directories = config.nodes.iter().map(|node| node.directory.clone());
         let hosts = hosts.into_iter().map(|host| Arc::new(host) as Arc<dyn Host>);
-        LocalTestbed { hosts: hosts.zip(directories).collect(), config }
+        Ok(LocalTestbed { hosts: hosts.zip(directories).collect(), config })
     }
 }
 

@@ -206,6 +206,10 @@ impl Journal {
 
     fn write(&mut self, entry: &Entry) -> std::io::Result<()> {
         let has_arguments = matches!(entry, Entry::Daemons { .. });
+        if has_arguments {
+            // A test may have given a node a secret since this process started.
+            secrets::adopt_shared();
+        }
         let conceal = if has_arguments { secrets::conceal_argument } else { secrets::conceal };
         let line = lines::render(&rewritten(entry, conceal)?)?;
         self.file.set_len(self.end_bytes)?;

@@ -21,6 +21,8 @@ const CHUNK_BYTES: usize = 4 << 20;
 /// # Errors
 /// Returns the first error, with its path, after it has tried all files.
 pub fn mask_files(path: &Path, skip: impl Fn(&Path) -> bool) -> io::Result<()> {
+    // The simulator masks the files of a run, and only its harness has seen the nodes start.
+    super::adopt_shared();
     let mut result = Ok(());
     for entry in walkdir::WalkDir::new(path).same_file_system(true).sort_by_file_name() {
         let masked = entry.map_err(crate::walk::with_cause).and_then(|entry| {

@@ -159,12 +159,14 @@ impl RegisterProtocol for Http {
     }
 
     fn has_credentials(&self) -> bool {
-        // Any other header may be a token, as `X-Vault-Token` is.
-        let is_plain = |name: &str| {
-            [ACCEPT, CONTENT_TYPE].iter().any(|it| name.eq_ignore_ascii_case(it.as_str()))
-        };
-        !self.headers.keys().all(|name| is_plain(name))
+        self.headers.keys().any(|name| is_credential_header(name))
     }
+}
+
+/// Returns whether a header may hold a credential. Any name may, as `X-Vault-Token` shows, except
+/// for two that only describe the content.
+pub(crate) fn is_credential_header(name: &str) -> bool {
+    ![ACCEPT, CONTENT_TYPE].iter().any(|plain| name.eq_ignore_ascii_case(plain.as_str()))
 }
 
 /// The request to which a response belongs.

@@ -15,6 +15,7 @@ mod settings;
 use std::sync::Arc;
 
 pub use self::http::Http;
+pub(crate) use self::http::is_credential_header;
 pub use self::protocol::{Endpoints, NodeStatus, Protocol, StatusSource};
 pub use self::redis::Redis;
 pub use self::settings::{AttachedCluster, ClusterSettings, NodeClock, register_probe};

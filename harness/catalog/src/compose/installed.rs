@@ -1,5 +1,5 @@
 //! Replaces images by installed programs, for a team that has no images: a service with `build` by
-//! its command, and a well-known image by a shipped role.
+//! its command, and a well-known image by a [stand-in](stand_in).
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -8,113 +8,69 @@ use labrys_host::escape;
 use toml::{Table, Value};
 
 use super::dockerfile::Dockerfile;
-use super::env_file;
 use super::paths::relative;
 use super::project::Project;
 use super::service::{Service, escape_all};
-use super::yaml::{Yaml, items, text};
+use super::yaml::{Yaml, items};
+use super::{env_file, stand_in};
 use crate::description::THIS_MACHINE;
-
-/// The variables of an official image that a shipped role gets. That role is not in a container, so
-/// any other, such as `PGDATA` or `ETCD_WAL_DIR`, could make it write to the user's files.
-const HARMLESS: [&str; 8] = [
-    "POSTGRES_USER",
-    "POSTGRES_DB",
-    "MARIADB_DATABASE",
-    "MYSQL_DATABASE",
-    "RABBITMQ_DEFAULT_USER",
-    "RABBITMQ_DEFAULT_PASS",
-    "RABBITMQ_DEFAULT_VHOST",
-    "TZ",
-];
 
 /// Where a container has its sources if nothing says so.
 const USUAL_PLACE: &str = "/app";
 
-/// Maps the last part of an image's name to the built-in system that replaces it.
-const SHIPPED: [(&str, &str); 8] = [
-    ("postgres", "postgresql"),
-    ("postgresql", "postgresql"),
-    ("mariadb", "mariadb"),
-    ("mysql", "mariadb"),
-    ("redis", "redis"),
-    ("valkey", "redis"),
-    ("rabbitmq", "rabbitmq"),
-    ("etcd", "etcd"),
-];
-
 /// Replaces images by installed programs if some service is built from source, or if all are plain
 /// databases and queues. Returns whether it did. In any other case, the images themselves are under
-/// test.
-pub(super) fn replace_images(services: &mut [Service<'_>], notes: &mut Vec<String>) -> bool {
+/// test. `directory` is that of the description.
+///
+/// # Errors
+/// A built service needs a database whose settings the installed program cannot have.
+pub(super) fn replace_images(
+    services: &mut [Service<'_>],
+    directory: &Path,
+    notes: &mut Vec<String>,
+) -> Result<bool, String> {
     let has_source = services.iter().any(|service| service.is_from_source);
-    let systems: Vec<_> = services.iter().map(shipped_role).collect();
+    let systems: Vec<_> = services.iter().map(stand_in::system_for).collect();
     // Several services of one image may form a cluster, which their commands set up.
     let is_plain = |service: &Service<'_>| service.field("start").is_none();
     let are_dependencies = services.len() > 1
         && services.iter().all(is_plain)
         && systems.iter().all(|system| system.is_some() && is_unique(system, &systems));
     if !has_source && !are_dependencies {
-        return false;
+        return Ok(false);
     }
-    for (service, system) in services.iter_mut().zip(&systems) {
-        if let Some(name) = system
-            && (is_unique(system, &systems) || is_plain(service))
-        {
-            notes.push(use_shipped_role(service, name));
+    let mut replacements = Vec::new();
+    for (index, (service, system)) in services.iter().zip(&systems).enumerate() {
+        let Some(name) = system else { continue };
+        let is_alone = is_unique(system, &systems);
+        if !is_alone && !is_plain(service) {
+            continue;
+        }
+        match stand_in::replace(service, name, directory) {
+            Ok(replacement) => replacements.push((index, replacement)),
+            // Every service has an image, so nothing needs a stand-in.
+            Err(_) if !has_source => return Ok(false),
+            // Its settings may make it a member of a cluster, so it keeps its image too.
+            Err(_) if !is_alone => {}
+            Err(setting) => {
+                return Err(format!(
+                    "`services.{}`: the installed {name} would stand for its image, but cannot \
+                     apply {setting}. Translate a copy of the file without that. Or test the \
+                     images: give each built service an `image`",
+                    service.name
+                ));
+            }
         }
     }
-    true
+    for (index, (service, note)) in replacements {
+        services[index] = service;
+        notes.push(note);
+    }
+    Ok(true)
 }
 
 fn is_unique(system: &Option<&str>, all: &[Option<&str>]) -> bool {
     all.iter().filter(|other| *other == system).count() == 1
-}
-
-fn shipped_role(service: &Service<'_>) -> Option<&'static str> {
-    let image = service.field("image")?.as_str()?;
-    let name = image.split('@').next()?.rsplit('/').next()?.split(':').next()?;
-    let (_, system) = SHIPPED.iter().find(|(image, _)| *image == name)?;
-    (service.replicas == 1 && !service.is_job).then_some(system)
-}
-
-/// Replaces a service's image by a built-in system, and returns a note about the differences.
-fn use_shipped_role(service: &mut Service<'_>, system: &str) -> String {
-    let image = match service.references.get("image") {
-        Some(written) => Value::from(text(written)),
-        None => service.fields["image"].clone(),
-    };
-    let mut note = format!("{}: the installed {system} stands for {image}", service.name);
-    if system == "redis" {
-        note += ", and syncs each write";
-    }
-    if service.field("start").is_some() {
-        note += ". Its `command` is left out";
-    }
-    if service.field("container").is_some_and(|container| container.get("mounts").is_some()) {
-        note += ". Its mounted files are left out: load a schema in a job";
-    }
-    let mut variables = keep_harmless(&mut service.fields);
-    variables.extend(keep_harmless(&mut service.resolved));
-    if !variables.is_empty() {
-        note += &format!(". These variables are left out: {}", variables.join(", "));
-    }
-    let needed = ["environment", "env_file", "hostname", "container_name", "networks"];
-    service.references.retain(|field, _| needed.contains(&field.as_str()));
-    service.fields.insert("system".to_owned(), system.into());
-    note
-}
-
-/// Removes the fields that only a container may get. Returns the names of the removed variables.
-pub(super) fn keep_harmless(fields: &mut Table) -> Vec<String> {
-    fields.retain(|field, _| !["image", "start", "container", "ready", "port"].contains(&field));
-    let Some(Value::Table(environment)) = fields.remove("environment") else { return Vec::new() };
-    let (kept, removed): (Table, Table) =
-        environment.into_iter().partition(|(name, _)| HARMLESS.contains(&name.as_str()));
-    if !kept.is_empty() {
-        fields.insert("environment".to_owned(), kept.into());
-    }
-    removed.into_iter().map(|(name, _)| name).collect()
 }
 
 /// The context of a service's `build`, with its Dockerfile.

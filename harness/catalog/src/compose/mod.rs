@@ -17,6 +17,7 @@ mod paths;
 mod project;
 mod references;
 mod service;
+mod stand_in;
 #[cfg(test)]
 mod tests;
 mod words;
@@ -41,7 +42,7 @@ use service::Service;
 const PROTOCOL_PORTS: [(i64, &str); 2] = [(6379, "redis"), (2379, "etcd")];
 
 /// The order of a role's fields in the description. Tables follow them.
-const FIELDS: [&str; 10] = [
+const FIELDS: [&str; 11] = [
     "system",
     "image",
     "count",
@@ -51,6 +52,7 @@ const FIELDS: [&str; 10] = [
     "port",
     "host-names",
     "start",
+    "arguments",
     "ready",
 ];
 
@@ -97,7 +99,8 @@ struct Role<'a> {
 /// values guide the translation, but the description gets the references.
 ///
 /// # Errors
-/// The file cannot be read, is not YAML, or has no service that can run as a node.
+/// The file cannot be read, is not YAML, has no service that can run as a node, or has a
+/// setting that a stand-in would lose.
 pub fn translate(
     file: &Path,
     directory: &Path,
@@ -111,7 +114,7 @@ pub fn translate(
     let mut notes = notes_on_project(&compose, &file);
     let mut services = services_of(&compose, &directory, &mut notes)?;
     notes.splice(..0, interpolator.notes());
-    let is_service = installed::replace_images(&mut services, &mut notes);
+    let is_service = installed::replace_images(&mut services, &directory, &mut notes)?;
     let mut roles = roles_of(services, &mut notes);
     set_order(&mut roles);
     let protocol = choose_clients(&mut roles, &mut notes);

@@ -3,7 +3,8 @@
 //! Their values may be secret, and differ from machine to machine. So the translation sets them
 //! aside, and they are translated each time that the description is loaded.
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -18,7 +19,7 @@ use super::paths::{real, relative};
 use super::project::Project;
 use super::service::{Context, Service, tcp_port};
 use super::yaml::{Yaml, items, pairs, text};
-use super::{installed, merge};
+use super::{merge, stand_in};
 use crate::description::{Description, Role, THIS_MACHINE};
 
 /// The fields that are kept if they have a reference. Those of one list go together.
@@ -47,6 +48,19 @@ pub struct References {
     pub env_files: Option<Vec<Vec<PathBuf>>>,
     /// The settings of each service. Several are the members of the role, in numerical order.
     pub services: BTreeMap<String, Map<String, Yaml>>,
+    /// The variables that resolving these settings has looked up.
+    #[serde(skip)]
+    pub variables: LookedUp,
+}
+
+/// Variables of a Compose project, each with its value if it is set. The values may be secret.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct LookedUp(pub BTreeMap<String, Option<String>>);
+
+impl std::fmt::Debug for LookedUp {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_list().entries(self.0.keys()).finish()
+    }
 }
 
 /// The fields that the references of each role and job have resolved to.
@@ -139,17 +153,25 @@ impl References {
             name: project.written_name.clone(),
             env_files: (!is_usual).then(|| env_files.collect()),
             services: services.iter().map(settings).collect(),
+            variables: LookedUp::default(),
         })
     }
 
-    /// Returns the fields of `role` that these references stand for now.
+    /// Returns the fields of `role` that these references stand for now, and the variables
+    /// behind them.
     fn resolve(
         &self,
         role: &Role,
         description: &Path,
         environment: Lookup<'_>,
         interpolator: &Interpolator,
-    ) -> Result<Table, String> {
+    ) -> Result<(Table, LookedUp), String> {
+        // Each lookup asks the environment first.
+        let names = RefCell::new(BTreeSet::new());
+        let environment = &|name: &str| {
+            names.borrow_mut().insert(name.to_owned());
+            environment(name)
+        };
         let absolute = |path: &PathBuf| real(&description.join(path));
         let directory = absolute(&self.directory);
         let env_files = match &self.env_files {
@@ -169,14 +191,17 @@ impl References {
         let mut members = Vec::new();
         for (name, settings) in services {
             let mut fields = context.resolve(name, settings)?.fields;
-            if role.system.is_some() {
-                installed::keep_harmless(&mut fields);
+            if let Some(system) = &role.system {
+                stand_in::adapt(&mut fields, system, description)
+                    .map_err(|setting| format!("the installed {system} cannot apply {setting}"))?;
             }
             members.push(fields);
         }
-        merge::merge_members(&members, role.variables.len()).map_err(|field| {
+        let fields = merge::merge_members(&members, role.variables.len()).map_err(|field| {
             format!("`{field}` differs too much among its services. Translate the file again")
-        })
+        })?;
+        let with_value = |name: String| (name.clone(), project.value_of(&name));
+        Ok((fields, LookedUp(names.take().into_iter().map(with_value).collect())))
     }
 }
 
@@ -197,12 +222,14 @@ pub(super) fn resolve_with(
             let Some(references) = &role.compose else { continue };
             let key = format!("{table}.{name}.compose");
             let in_role = |problem| format!("`{key}`: {problem}");
-            let fields = match ADOPTED.get().and_then(|adopted| adopted.0.get(&key)) {
-                Some(fields) => fields.clone(),
+            let (fields, variables) = match ADOPTED.get().and_then(|adopted| adopted.0.get(&key)) {
+                // The secrets among the variables have come with the environment.
+                Some(fields) => (fields.clone(), LookedUp::default()),
                 None => references
                     .resolve(role, directory, environment, interpolator)
                     .map_err(in_role)?,
             };
+            role.compose = Some(References { variables, ..references.clone() });
             fill_in(role, fields.clone().try_into().expect("a translation has a role's fields"));
             description.resolved.0.insert(key, fields);
         }
@@ -216,6 +243,7 @@ fn fill_in(role: &mut Role, resolved: Role) {
     role.port = resolved.port.or(role.port);
     role.ready = resolved.ready.or(role.ready.take());
     role.host_names = resolved.host_names.or(role.host_names.take());
+    role.arguments.extend(resolved.arguments);
     role.environment.extend(resolved.environment);
     role.variables.extend(resolved.variables);
     if let Some(command) = resolved.start {

@@ -45,6 +45,12 @@ pub(super) struct Service<'a> {
     pub replicas: usize,
     /// Whether it runs the programs of this machine.
     pub is_from_source: bool,
+    /// Whether Compose builds its image, whatever that is called.
+    pub is_built: bool,
+    /// Whether it gets files through `configs`, which are not translated.
+    pub has_configs: bool,
+    /// The paths at which it has a file system in memory. They are not translated either.
+    pub tmpfs: Vec<String>,
     /// Whether the service publishes a TCP port on the host.
     pub is_published: bool,
     /// The built-in client that one of its ports suggests.
@@ -158,6 +164,9 @@ impl<'a> Service<'a> {
             resolved: resolved.fields,
             replicas: replicas.into(),
             is_from_source,
+            is_built: !written["build"].is_null(),
+            has_configs: items(&written["configs"]).count() > 0,
+            tmpfs: tmpfs_paths(&yaml),
             is_published: own.is_published || resolved.is_published,
             protocol: own.protocol.or(resolved.protocol),
             is_job: false,
@@ -475,6 +484,13 @@ fn report_the_rest(written: &Yaml) -> Vec<String> {
     ];
     let lists = lists.into_iter().filter(|(_, fields): &(_, Vec<String>)| !fields.is_empty());
     lists.map(|(what, fields)| format!("{what}: {}", fields.join(", "))).collect()
+}
+
+/// Returns the paths of a service's `tmpfs`, and of its volumes of that type.
+fn tmpfs_paths(service: &Yaml) -> Vec<String> {
+    let listed = items(&service["tmpfs"]).filter_map(|entry| text(entry).split(':').next());
+    let volumes = items(&service["volumes"]).filter(|entry| entry["type"] == "tmpfs");
+    listed.chain(volumes.map(|entry| volume(entry).1)).map(str::to_owned).collect()
 }
 
 fn table_in<'t>(fields: &'t mut Table, name: &str) -> &'t mut Table {

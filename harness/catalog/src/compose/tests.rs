@@ -1,4 +1,5 @@
 mod limits;
+mod stand_ins;
 mod values;
 
 use tempfile::TempDir;

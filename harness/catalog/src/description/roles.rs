@@ -25,6 +25,9 @@ pub struct Role {
     /// `rabbitmq`, `etcd`, or `labrys-store`, which can have more. It starts before the other
     /// roles.
     pub system: Option<String>,
+    /// Further arguments for the server of its `system`.
+    #[serde(default)]
+    pub arguments: Vec<String>,
     /// The number of nodes in each group.
     #[serde(default = "one")]
     pub count: usize,
@@ -146,7 +149,7 @@ impl Description {
                      describe the role yourself"
                 ));
             }
-            role.start.get_or_insert(own.start);
+            role.start.get_or_insert(own.start).extend(role.arguments.iter().cloned());
             role.port.get_or_insert(own.port);
             role.prepare.get_or_insert(own.prepare);
             role.ready = role.ready.take().or(own.ready);
@@ -287,25 +290,6 @@ impl Description {
         description
     }
 
-    /// Returns the values that references give to the environment variable `name` of any node.
-    pub(super) fn referenced_values(&self, name: &str) -> Vec<String> {
-        let roles = self.roles.values().chain(self.jobs.values());
-        let mut values = Vec::new();
-        for role in roles.filter(|role| role.compose.is_some()) {
-            let Some(value) = role.environment.get(name) else { continue };
-            for member in 0..role.count {
-                let mut variables = Variables::default();
-                variables.set("member", (member + 1).to_string());
-                for (variable, of_members) in &role.variables {
-                    let own = of_members.get(member).map_or("", String::as_str);
-                    variables.set(variable, variables.fill(own));
-                }
-                values.push(variables.fill(value));
-            }
-        }
-        values
-    }
-
     /// Checks that no name of a node, group, role or job is ambiguous.
     fn check_names(&self) -> Result<(), String> {
         let mut roles: BTreeMap<_, _> =
@@ -327,6 +311,13 @@ impl Description {
     }
 
     pub(super) fn check_roles(&self) -> Result<(), String> {
+        for (name, role) in self.roles.iter().chain(&self.jobs) {
+            if role.system.is_none() && !role.arguments.is_empty() {
+                return Err(format!(
+                    "`{name}`: `arguments` are for a role with a `system`. Add them to `start`"
+                ));
+            }
+        }
         for (name, job) in &self.jobs {
             let job = self.of_role(job);
             if !job.has_command() {

@@ -12,6 +12,7 @@ mod nodes;
 mod own_faults;
 mod program;
 pub mod protocol;
+mod secrets;
 mod socket;
 mod wait;
 

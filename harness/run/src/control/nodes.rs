@@ -67,6 +67,7 @@ impl Session<'_> {
 
     pub(super) fn start(self, start: &Start) -> Result<(), CallError> {
         let cluster = &self.control.cluster;
+        start.register_secrets().map_err(CallError::refused)?;
         let nodes = self.control.nodes(&start.nodes)?;
         for (&node, name) in nodes.iter().zip(&start.nodes) {
             if let Some(spec) = self.changed_spec(node, start)? {

@@ -217,7 +217,7 @@ pub(super) fn extra_arguments(
 }
 
 /// Returns the environment variables that the description and the run add to those of the machine
-/// or the image.
+/// or the image. Those that are declared secret are masked from now on.
 pub(super) fn environment(
     description: &Description,
     directory: &Path,
@@ -231,7 +231,10 @@ pub(super) fn environment(
         (OUTPUT_VARIABLE, directory.to_string_lossy().into_owned()),
         (NO_BYTECODE, "1".to_owned()),
     ];
-    usual.into_iter().map(|(name, value)| (name.to_owned(), value)).chain(own).collect()
+    let all: Vec<_> =
+        usual.into_iter().map(|(name, value)| (name.to_owned(), value)).chain(own).collect();
+    labrys_sanitize::secrets::register_variables(&all);
+    all
 }
 
 pub(super) fn daemon_spec(
@@ -256,6 +259,7 @@ pub(super) fn daemon_spec(
     let path = path.map(|path| ("PATH".to_owned(), path));
     let mut env: Vec<_> =
         path.into_iter().chain(environment(description, directory, variables)).collect();
+    labrys_sanitize::secrets::check_variables(&env)?;
     if settings.remote_programs.contains_key(directory) {
         // The agent there has the variables of another login.
         let mut ours = labrys_sanitize::environment::settings();

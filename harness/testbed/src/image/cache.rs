@@ -109,10 +109,14 @@ pub fn fetch(
     if reference == THIS_MACHINE {
         return Ok(());
     }
+    // A sandbox reaches no engine and no registry. The process outside has fetched the image.
+    if labrys_simulator::places::is_in_sandbox() {
+        return Ok(());
+    }
     let fetch = || {
         let source = Source::parse(reference, directory)?;
         let cache = cache_of(&source)?;
-        let source = source.locate();
+        let source = source.locate()?;
         let fingerprint = source.fingerprint()?;
         let private = DirBuilder::new().recursive(true).mode(0o700).create(&cache);
         private.with_context(|| cache.display().to_string())?;

@@ -1,11 +1,12 @@
 //! [`Source`]: where an image comes from, and the tools that copy it.
 
+use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 
 /// The command that installs the tools for images.
 pub const INSTALL_IMAGE_TOOLS: &str = "sudo apt-get install skopeo umoci";
@@ -15,6 +16,10 @@ const ARCHIVES: [&str; 2] = ["docker-archive", "oci-archive"];
 
 /// The command-line clients of local container engines, in order of preference.
 const ENGINES: [&str; 2] = ["docker", "podman"];
+
+/// How Docker and Podman say that they do not have an image. Their exit codes do not tell that from
+/// other failures. Either message may come from `docker`, which can be a link to Podman.
+const NO_SUCH_IMAGE: [&str; 2] = ["no such image", "image not known"];
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Source {
@@ -52,15 +57,25 @@ impl Source {
 
     /// Resolves `Named` to `Engine` if a local engine has the image, and to `Registry` otherwise.
     /// Returns other sources unchanged.
-    pub fn locate(self) -> Source {
-        let Source::Named(name) = self else { return self };
-        let in_engine = |client: &'static str| {
-            let id =
-                run(Command::new(client).args(["image", "inspect", "--format={{.Id}}", &name]))
-                    .ok()?;
-            Some(Source::Engine { client, id: id.trim().to_owned() })
-        };
-        ENGINES.into_iter().find_map(in_engine).unwrap_or(Source::Registry(name))
+    ///
+    /// # Errors
+    /// An engine is installed, but does not say whether it has the image. The image of that name in
+    /// a registry may be another than the user's own build.
+    pub fn locate(self) -> Result<Source> {
+        let Source::Named(name) = self else { return Ok(self) };
+        for client in ENGINES {
+            match id_in_engine(client, &name) {
+                Ok(Some(id)) => return Ok(Source::Engine { client, id }),
+                Ok(None) => {}
+                // A digest names the same image everywhere.
+                Err(_) if name.contains('@') => {}
+                Err(error) => bail!(
+                    "cannot ask `{client}` whether it has this image: {error}. Make `{client} \
+                     images` work, or write `docker://{name}` to take the image from its registry"
+                ),
+            }
+        }
+        Ok(Source::Registry(name))
     }
 
     /// Returns a text that changes whenever a local image does. For an image in a registry, the
@@ -120,6 +135,30 @@ impl Source {
         run(tool("rm").args(["-rf", "layout", "archive"]))?;
         Ok(config)
     }
+}
+
+/// Returns the ID that an engine has for an image, or `None` if it has no such image or is not
+/// installed.
+fn id_in_engine(client: &str, name: &str) -> Result<Option<String>> {
+    let mut inspect = Command::new(client);
+    inspect.args(["image", "inspect", "--format={{.Id}}", name]).stdin(Stdio::null());
+    let output = match inspect.output() {
+        Ok(output) => output,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        // A directory in `PATH` that the user cannot search gives this error for any missing name.
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => return Ok(None),
+        Err(error) => return Err(error.into()),
+    };
+    if output.status.success() {
+        return Ok(Some(String::from_utf8_lossy(&output.stdout).trim().to_owned()));
+    }
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let message = errors.split_whitespace().collect::<Vec<_>>().join(" ");
+    if NO_SUCH_IMAGE.iter().any(|words| message.to_lowercase().contains(words)) {
+        return Ok(None);
+    }
+    ensure!(!message.is_empty(), "it failed with {}", output.status);
+    bail!("{}", message.trim_end_matches('.'))
 }
 
 /// Returns whether the name's registry is on this machine. Like Docker, we require TLS only from

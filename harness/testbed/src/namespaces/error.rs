@@ -5,12 +5,31 @@ use thiserror::Error;
 
 /// This machine does not allow the namespaces that a test needs. Exit code 255.
 #[derive(Debug, Error)]
-#[error("cannot create namespaces ({errno}): {why}. {fix}")]
+#[error("cannot create namespaces ({failure}): {why}. {fix}")]
 #[allow(missing_docs, reason = "the error messages document the variants")]
 pub struct NoNamespaces {
-    pub errno: Errno,
+    pub failure: String,
     pub why: String,
     pub fix: String,
+}
+
+impl NoNamespaces {
+    /// Explains why `clone` has failed.
+    pub(super) fn of_clone(errno: Errno, is_privileged: bool) -> NoNamespaces {
+        let (why, fix) = diagnose(errno, is_privileged, sysctl);
+        NoNamespaces { failure: errno.to_string(), why, fix }
+    }
+
+    /// Returns the setting that explains a `failure` to create or set up namespaces, if there is
+    /// one. On Ubuntu, a user namespace can be created but grants no capabilities, so only a later
+    /// step fails.
+    pub fn of_setting(failure: &str) -> Option<NoNamespaces> {
+        // A process in a user namespace that it could not set up has capabilities only in name.
+        let is_unmapped = std::fs::read("/proc/self/uid_map").is_ok_and(|map| map.is_empty());
+        let is_privileged = !is_unmapped && super::is_privileged().ok()?;
+        let (why, fix) = forbidding_setting(is_privileged, sysctl)?;
+        Some(NoNamespaces { failure: failure.to_owned(), why, fix })
+    }
 }
 
 /// Sysctls that can forbid namespaces: name, forbidding value, allowing value, and whether they
@@ -27,22 +46,33 @@ const SYSCTLS: [(&str, u64, u64, bool); 4] = [
 const OR_ROOT: &str = "or run labrys as root";
 
 /// Reads a sysctl. Returns `None` if the kernel does not have it.
-pub(super) fn sysctl(name: &str) -> Option<u64> {
+fn sysctl(name: &str) -> Option<u64> {
     let path = format!("/proc/sys/{}", name.replace('.', "/"));
     std::fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
+/// Returns the sysctl that forbids namespaces to this user, and its fix.
+fn forbidding_setting(
+    is_privileged: bool,
+    sysctl: impl Fn(&str) -> Option<u64>,
+) -> Option<(String, String)> {
+    for (name, forbids, allows, concerns_root) in SYSCTLS {
+        if sysctl(name) == Some(forbids) && (concerns_root || !is_privileged) {
+            let fix = format!("Run `sudo sysctl -w {name}={allows}`, {OR_ROOT}");
+            return Some((format!("{name} is {forbids}"), fix));
+        }
+    }
+    None
+}
+
 /// Returns the most likely cause of `errno` from `clone(CLONE_NEWUSER | …)`, and its fix.
-pub(super) fn diagnose(
+fn diagnose(
     errno: Errno,
     is_privileged: bool,
     sysctl: impl Fn(&str) -> Option<u64>,
 ) -> (String, String) {
-    for (name, forbids, allows, concerns_root) in SYSCTLS {
-        if sysctl(name) == Some(forbids) && (concerns_root || !is_privileged) {
-            let fix = format!("Run `sudo sysctl -w {name}={allows}`, {OR_ROOT}");
-            return (format!("{name} is {forbids}"), fix);
-        }
+    if let Some(setting) = forbidding_setting(is_privileged, sysctl) {
+        return setting;
     }
     match errno {
         Errno::ENOSPC | Errno::EUSERS => (

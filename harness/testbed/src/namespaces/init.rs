@@ -52,9 +52,13 @@ pub(super) fn main(config: &InitConfig, parents_end: &UnixStream, report_to: &Un
     if !die_with_parent(report_to) {
         return 1;
     }
-    let report = match set_up_namespaces(config).and_then(|()| start_harness(config)) {
-        Ok(harness) => reap_until_exit(harness),
-        Err(error) => InitReport::SetUpFailed(format!("{error:#}")),
+    let report = if let Err(error) = take_over_namespaces(config) {
+        InitReport::Powerless(format!("{error:#}"))
+    } else {
+        match set_up_namespaces().and_then(|()| start_harness(config)) {
+            Ok(harness) => reap_until_exit(harness),
+            Err(error) => InitReport::SetUpFailed(format!("{error:#}")),
+        }
     };
     let line = serde_json::to_vec(&report).unwrap_or_default();
     let mut report_to = report_to;
@@ -76,14 +80,19 @@ fn die_with_parent(report_to: &UnixStream) -> bool {
     is_parent_alive && report_to.set_nonblocking(false).is_ok()
 }
 
-fn set_up_namespaces(config: &InitConfig) -> Result<()> {
+/// Takes the first steps that need capabilities in the new namespaces.
+fn take_over_namespaces(config: &InitConfig) -> Result<()> {
     if let Some((user, group)) = config.user {
         map_user(user, group).context("mapping the user")?;
     }
-    detach_from_terminal();
     let none: Option<&str> = None;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)
-        .context("making the mounts private")?;
+        .context("making the mounts private")
+}
+
+fn set_up_namespaces() -> Result<()> {
+    detach_from_terminal();
+    let none: Option<&str> = None;
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     mount(Some("proc"), "/proc", Some("proc"), flags | MsFlags::MS_NOEXEC, none).map_err(
         |errno| {

@@ -15,7 +15,7 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, getegid, geteuid};
 use serde::{Deserialize, Serialize};
 
-use super::error::{NoNamespaces, diagnose, sysctl};
+use super::error::NoNamespaces;
 use super::init::{self, InitConfig};
 use super::{Entered, Marker, Namespaces, inodes};
 
@@ -30,7 +30,9 @@ const INIT_STACK_BYTES: usize = 1 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum InitReport {
-    /// Setting up the namespaces failed.
+    /// The kernel refused the first steps that need the capabilities of the new user namespace.
+    Powerless(String),
+    /// Another step of setting up the namespaces failed.
     SetUpFailed(String),
     /// The harness exited with this code.
     Exited(u8),
@@ -98,10 +100,7 @@ fn start_init(config: &InitConfig) -> Result<(Pid, UnixStream)> {
     // values.
     let cloned =
         unsafe { nix::sched::clone(body, &mut stack, flags, Some(Signal::SIGCHLD as i32)) };
-    let init = cloned.map_err(|errno| {
-        let (why, fix) = diagnose(errno, config.user.is_none(), sysctl);
-        NoNamespaces { errno, why, fix }
-    })?;
+    let init = cloned.map_err(|errno| NoNamespaces::of_clone(errno, config.user.is_none()))?;
     Ok((init, ours))
 }
 
@@ -147,7 +146,12 @@ fn finish(
         Ok(Entered::Finished { exit_code: ENVIRONMENT_FAILED, message, was_asked_to_end })
     };
     match (report, status) {
-        (Some(InitReport::SetUpFailed(problem)), _) => {
+        (Some(InitReport::Powerless(problem)), _)
+            if let Some(explained) = NoNamespaces::of_setting(&problem) =>
+        {
+            Err(explained.into())
+        }
+        (Some(InitReport::Powerless(problem) | InitReport::SetUpFailed(problem)), _) => {
             bail!("cannot set up the namespaces that the test runs in: {problem}")
         }
         (Some(InitReport::Exited(exit_code)), _) => {

@@ -328,7 +328,11 @@ enum Job {
 }
 
 fn call_supervisor(job: &Job) -> Result<Option<Summary>> {
-    child::call(std::process::Command::new("/proc/self/exe"), SUPERVISOR, job, &|| false, &tell)
+    let program = std::process::Command::new("/proc/self/exe");
+    let (summary, late) = child::call(program, SUPERVISOR, job, &|| false, &tell)?;
+    // The story quotes what the nodes have sent and written.
+    labrys_sanitize::secrets::adopt(&late);
+    Ok(summary)
 }
 
 fn path_of(file: &impl AsRawFd) -> PathBuf {
@@ -339,6 +343,10 @@ fn path_of(file: &impl AsRawFd) -> PathBuf {
 pub(crate) fn explained(error: labrys_simulator::Error) -> anyhow::Error {
     if error == labrys_simulator::Error::Interrupted {
         ErrorKind::Undecided(UnknownKind::Interrupted).wrap(error)
+    } else if let labrys_simulator::Error::Environment { detail, .. } = &error
+        && let Some(forbidden) = labrys_testbed::namespaces::NoNamespaces::of_setting(detail)
+    {
+        forbidden.into()
     } else {
         anyhow!("{error}. To run the system on real nodes, use `labrys test`")
     }
@@ -347,10 +355,11 @@ pub(crate) fn explained(error: labrys_simulator::Error) -> anyhow::Error {
 /// Runs the supervisor, which takes over this process.
 pub fn serve_supervisor() -> Result<()> {
     child::serve(|job: Job| {
-        Ok(Some(match job {
-            Job::Traced(config) => Some(labrys_simulator::run(&config).map_err(explained)?),
-            Job::Untraced(config) => labrys_simulator::run_untraced(&config).map(|()| None)?,
-        }))
+        let (summary, late) = labrys_sanitize::secrets::collect_late(|| match job {
+            Job::Traced(config) => labrys_simulator::run(&config).map(Some).map_err(explained),
+            Job::Untraced(config) => Ok(labrys_simulator::run_untraced(&config).map(|()| None)?),
+        })?;
+        Ok(Some((summary?, late)))
     })
 }
 
