@@ -25,7 +25,7 @@ pub(crate) fn build(
     upload: Upload<'_>,
 ) -> Result<Box<dyn Testbed>> {
     let inventory = config.hosts.first(config.all_nodes());
-    let connect = || {
+    let connect = || -> Result<Box<dyn Testbed>> {
         let run = directory.path().file_name().unwrap_or_default().to_string_lossy();
         let mut features = features(config, schedule);
         features.retain(|(_, is_required)| *is_required);
@@ -35,10 +35,10 @@ pub(crate) fn build(
             needs: needs(config, system, &features),
             upload,
         };
-        SshTestbed::build(request, local_files(directory))
+        Ok(Box::new(SshTestbed::build(request, local_files(directory))?))
     };
     if config.capabilities().starts_nodes {
-        return Ok(Box::new(connect()?));
+        return connect();
     }
     let needs_agents =
         config.has_faults()? || inventory.process.is_some() || inventory.host.is_some();

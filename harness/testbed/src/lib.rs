@@ -29,6 +29,7 @@ mod fault_link;
 mod identity;
 mod ip;
 mod local_host;
+mod machines;
 mod netns;
 mod node;
 mod running_process;
@@ -40,6 +41,7 @@ pub use agent::examine::{Feature, Installed, Needs};
 pub use fault_link::FaultLink;
 pub use identity::{Holder, TestbedIdentity};
 pub use local_host::LocalHost;
+pub use machines::{Machines, Outages};
 pub use netns::{HARNESS_ADDRESS, LocalTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS, hosts_from};
 pub use node::TestbedNode;
 pub use ssh::{

@@ -11,7 +11,7 @@ use labrys_host::Host;
 
 use crate::disks::DATA_DIRECTORIES;
 use crate::ssh::all;
-use crate::{LocalHost, NetnsTestbedConfig, RemotePrograms, SshTestbed};
+use crate::{LocalHost, Machines, NetnsTestbedConfig, RemotePrograms};
 
 /// The machines of a run. [`labrys_config::Capabilities`] says what a testbed can do before it is
 /// built.
@@ -44,7 +44,7 @@ pub trait Testbed: Send + Sync {
     }
 
     /// Returns the remote machines, which a run may lose.
-    fn machines(&self) -> Option<&SshTestbed> {
+    fn machines(&self) -> Option<&dyn Machines> {
         match self.injectors() {
             Injectors::Agents(machines) => Some(machines),
             Injectors::Local(_) | Injectors::None => None,
@@ -57,35 +57,16 @@ pub enum Injectors<'a> {
     /// A nemesis process on this machine, which recreates the hosts from this description.
     Local(&'a NetnsTestbedConfig),
     /// An agent on each machine.
-    Agents(&'a SshTestbed),
+    Agents(&'a dyn Machines),
     /// Nothing, because only clients can reach the cluster.
     None,
-}
-
-impl Testbed for SshTestbed {
-    fn nodes(&self) -> Vec<(Arc<dyn Host>, PathBuf)> {
-        let directories = self.config.nodes.iter().map(|node| node.directory.clone());
-        self.hosts().into_iter().zip(directories).collect()
-    }
-
-    fn injectors(&self) -> Injectors<'_> {
-        Injectors::Agents(self)
-    }
-
-    fn tear_down(&self, was_valid: bool) -> Vec<String> {
-        self.finish(!was_valid)
-    }
-
-    fn uploaded_programs(&self) -> Vec<RemotePrograms> {
-        self.programs()
-    }
 }
 
 /// A running cluster, whose nodes Labrys neither starts nor stops.
 pub struct AttachedTestbed {
     nodes: Vec<(Arc<dyn Host>, PathBuf)>,
-    /// Their agents only inject faults and read logs.
-    machines: Option<SshTestbed>,
+    /// The same nodes as their machines see them. It only injects faults and reads logs.
+    machines: Option<Box<dyn Testbed>>,
 }
 
 impl AttachedTestbed {
@@ -94,7 +75,7 @@ impl AttachedTestbed {
     pub fn new(
         inventory: &Inventory,
         directory: &Path,
-        machines: Option<SshTestbed>,
+        machines: Option<Box<dyn Testbed>>,
     ) -> Result<AttachedTestbed> {
         let host = |machine: &Machine| {
             let directory = directory.join(&machine.name);
@@ -111,7 +92,7 @@ impl Testbed for AttachedTestbed {
     }
 
     fn injectors(&self) -> Injectors<'_> {
-        self.machines.as_ref().map_or(Injectors::None, Injectors::Agents)
+        self.machines.as_ref().map_or(Injectors::None, |machines| machines.injectors())
     }
 
     fn tear_down(&self, was_valid: bool) -> Vec<String> {
@@ -119,7 +100,7 @@ impl Testbed for AttachedTestbed {
     }
 
     fn log_hosts(&self) -> Vec<Arc<dyn Host>> {
-        self.machines.iter().flat_map(SshTestbed::hosts).collect()
+        self.machines.iter().flat_map(|machines| machines.log_hosts()).collect()
     }
 }
 

@@ -135,7 +135,7 @@ fn connect(
                 NemesisProcess::start(&setup, &directory.nemesis_setup(), &directory.nemesis_log());
             Some(Box::new(process.context("cannot start the nemesis process")?))
         }
-        Injectors::Agents(machines) => Some(Box::new(machines.agents(run_tag)?)),
+        Injectors::Agents(machines) => Some(machines.agents(run_tag)?),
         Injectors::None => None,
     })
 }

@@ -483,10 +483,10 @@ impl<'a> ActiveRun<'a> {
     pub fn record_external_exits(&self, deployment: &Deployment) -> Result<()> {
         let Some(machines) = deployment.testbed.machines() else { return Ok(()) };
         // This also waits until it is known whether each machine is still there.
-        let nodes = tokio::task::block_in_place(|| machines.vanished())?.join(", ");
-        if machines.config.inventory.process.is_none() {
+        let Some(nodes) = tokio::task::block_in_place(|| machines.vanished())? else {
             return Ok(());
-        }
+        };
+        let nodes = nodes.join(", ");
         if nodes.is_empty() {
             return self.record(Observation::check_result(NO_CRASHES.name(), Validity::Valid, ""));
         }

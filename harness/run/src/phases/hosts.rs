@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use labrys_checker::observer::Observation;
 use labrys_history::Recorder;
-use labrys_testbed::SshTestbed;
 use labrys_testbed::agent::MachineOutage;
 use labrys_testbed::process::lock;
+use labrys_testbed::{Machines, Outages};
 
 use crate::interpreter::Stop;
 
@@ -17,7 +17,7 @@ use crate::interpreter::Stop;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct HostWatch {
-    outages: Box<dyn Fn() -> Vec<MachineOutage> + Send + Sync>,
+    outages: Outages,
     recorded: Mutex<BTreeSet<(String, Instant, bool)>>,
     recorder: Arc<Recorder>,
     stop: Stop,
@@ -26,13 +26,13 @@ pub(super) struct HostWatch {
 impl HostWatch {
     /// Watches until it is dropped. An attached cluster may have no agents.
     pub fn start(
-        machines: Option<&SshTestbed>,
+        machines: Option<&dyn Machines>,
         recorder: Arc<Recorder>,
         stop: Stop,
     ) -> Arc<HostWatch> {
         let watch = Arc::new(HostWatch {
             outages: match machines {
-                Some(machines) => Box::new(machines.outages()),
+                Some(machines) => machines.outages(),
                 None => Box::new(labrys_testbed::broken_tunnels),
             },
             recorded: Mutex::default(),

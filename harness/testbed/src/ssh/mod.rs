@@ -32,16 +32,14 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::TestbedNode;
-use crate::Installed;
 use crate::agent::examine::{Examination, Needs};
 use crate::agent::protocol::{AgentSetup, PreflightWork, Response, Work};
-use crate::agent::{
-    AgentConnection, Agents, Caller, HEARTBEAT_TIMEOUT_MS, MachineOutage, VANISHED,
-};
+use crate::agent::{AgentConnection, Agents, Caller, HEARTBEAT_TIMEOUT_MS, VANISHED};
 use crate::lifecycle::lines_of;
 use crate::probe::Diagnosis;
 use crate::process::in_parallel;
 use crate::sockets::source_for;
+use crate::{FaultLink, Injectors, Installed, Machines, Outages, Testbed};
 use labrys_config::inventory::Machine;
 pub use leftovers::{Healing, LocalFiles, heal_machines};
 use preflight::HostChecks;
@@ -211,8 +209,7 @@ impl SshRequest<'_> {
 
 /// Remote machines reached by ssh, each with an agent.
 pub struct SshTestbed {
-    /// The serializable description.
-    pub config: SshTestbedConfig,
+    config: SshTestbedConfig,
     remotes: Vec<Remote>,
     files: LocalFiles,
 }
@@ -254,14 +251,19 @@ impl SshTestbed {
         }
         prepared.map(|()| SshTestbed { config: request.config, remotes, files })
     }
+}
 
-    /// Returns the hosts, in inventory order.
-    pub fn hosts(&self) -> Vec<Arc<dyn Host>> {
-        self.remotes.iter().map(|remote| Arc::new(remote.agent.clone()) as Arc<dyn Host>).collect()
+impl Testbed for SshTestbed {
+    fn nodes(&self) -> Vec<(Arc<dyn Host>, PathBuf)> {
+        let directories = self.config.nodes.iter().map(|node| node.directory.clone());
+        self.hosts().into_iter().zip(directories).collect()
     }
 
-    /// Returns where each machine has its programs.
-    pub fn programs(&self) -> Vec<RemotePrograms> {
+    fn injectors(&self) -> Injectors<'_> {
+        Injectors::Agents(self)
+    }
+
+    fn uploaded_programs(&self) -> Vec<RemotePrograms> {
         let of_remote = |remote: &Remote| {
             let mut uploaded = remote
                 .transport
@@ -277,21 +279,44 @@ impl SshTestbed {
         self.remotes.iter().map(of_remote).collect()
     }
 
-    /// Returns the agents as one nemesis.
-    pub fn agents(&self, run_tag: &RunTag) -> Result<Agents, labrys_nemesis::JournalError> {
-        Agents::new(
+    fn tear_down(&self, was_valid: bool) -> Vec<String> {
+        let with_data = !was_valid;
+        let finish = |remote: &Remote| {
+            let name = remote.agent.name();
+            let downloaded =
+                self.files.download(&remote.agent, &remote.agent.setup().directory, with_data);
+            match remote.finish(downloaded.is_ok()).and(downloaded) {
+                Ok(warning) => {
+                    self.files.mark_fetched(name);
+                    warning
+                }
+                Err(error) => Some(format!(
+                    "{name} is not clean yet ({error:#}). A series tries again; otherwise use \
+                     `labrys heal`"
+                )),
+            }
+        };
+        let moved = in_parallel(&self.remotes, Remote::change_of_address);
+        moved.into_iter().chain(in_parallel(&self.remotes, finish)).flatten().collect()
+    }
+}
+
+impl Machines for SshTestbed {
+    fn hosts(&self) -> Vec<Arc<dyn Host>> {
+        self.remotes.iter().map(|remote| Arc::new(remote.agent.clone()) as Arc<dyn Host>).collect()
+    }
+
+    fn agents(&self, run_tag: &RunTag) -> Result<Box<dyn FaultLink>> {
+        let agents = Agents::new(
             self.remotes.iter().map(|remote| remote.agent.clone()),
             run_tag,
             &self.files.journal,
             &self.config.for_journal(),
-        )
+        )?;
+        Ok(Box::new(agents))
     }
 
-    /// Finds out how faults reach each running node, given the ports of their clients.
-    ///
-    /// # Errors
-    /// Fails if the inventory's `process` is not the server, so that kills and pauses would miss.
-    pub fn networks(&self, ports: &[Option<u16>]) -> Result<Vec<SharedNetwork>> {
+    fn networks(&self, ports: &[Option<u16>]) -> Result<Vec<SharedNetwork>> {
         let greetings = || self.remotes.iter().filter_map(|remote| remote.transport.greeting());
         let found = in_parallel(self.remotes.iter().zip(ports), |(remote, port)| {
             if let (Some(process), Some(port)) = (&remote.agent.setup().process, *port) {
@@ -336,31 +361,27 @@ impl SshTestbed {
         found.into_iter().collect()
     }
 
-    /// Writes what was uploaded to the disks, so that it survives a reboot.
-    pub fn sync(&self) -> Result<()> {
+    fn sync(&self) -> Result<()> {
         let sync =
             |remote: &Remote| Ok(remote.agent.run_within(SYNC_TIMEOUT, "sync", &[]).map(drop)?);
         in_parallel(&self.remotes, sync).into_iter().collect()
     }
 
-    /// Returns a function that lists the unplanned outages of all machines so far.
-    pub fn outages(&self) -> impl Fn() -> Vec<MachineOutage> + Send + Sync + use<> {
+    fn outages(&self) -> Outages {
         let agents: Vec<_> = self.remotes.iter().map(|remote| remote.agent.clone()).collect();
-        move || {
+        Box::new(move || {
             let mut outages = broken_tunnels();
             outages.retain(|outage| !agents.iter().any(|agent| agent.was_rebooted_at(outage)));
             outages.extend(agents.iter().flat_map(AgentConnection::outages));
             outages
-        }
+        })
     }
 
-    /// Waits until each machine has answered or has been given up.
-    pub fn settle(&self) {
+    fn settle(&self) {
         in_parallel(&self.remotes, |remote| drop(remote.agent.daemon()));
     }
 
-    /// Returns the nodes of an attached cluster whose process has exited without a fault.
-    pub fn vanished(&self) -> Result<Vec<&str>> {
+    fn vanished(&self) -> Result<Option<Vec<&str>>> {
         let mut nodes = Vec::new();
         for Remote { agent, .. } in &self.remotes {
             if !lines_of::<ProcessIdentity>(agent, &agent.setup().directory.join(VANISHED))?
@@ -369,29 +390,7 @@ impl SshTestbed {
                 nodes.push(agent.name());
             }
         }
-        Ok(nodes)
-    }
-
-    /// Moves each node's files here, including its data only if `with_data`, and shuts down the
-    /// agents. Returns warnings.
-    pub fn finish(&self, with_data: bool) -> Vec<String> {
-        let finish = |remote: &Remote| {
-            let name = remote.agent.name();
-            let downloaded =
-                self.files.download(&remote.agent, &remote.agent.setup().directory, with_data);
-            match remote.finish(downloaded.is_ok()).and(downloaded) {
-                Ok(warning) => {
-                    self.files.mark_fetched(name);
-                    warning
-                }
-                Err(error) => Some(format!(
-                    "{name} is not clean yet ({error:#}). A series tries again; otherwise use \
-                     `labrys heal`"
-                )),
-            }
-        };
-        let moved = in_parallel(&self.remotes, Remote::change_of_address);
-        moved.into_iter().chain(in_parallel(&self.remotes, finish)).flatten().collect()
+        Ok(self.config.inventory.process.is_some().then_some(nodes))
     }
 }
 
