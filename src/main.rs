@@ -41,7 +41,7 @@ Exit codes: 0 valid, 1 invalid, 2 unknown, 254 usage or input error, 255 harness
 
 /// Tests distributed systems for consistency under faults
 #[derive(Parser)]
-#[command(name = "labrys", version, after_help = EXAMPLES)]
+#[command(name = "labrys", version = env!("VERSION_WITH_COMMIT"), after_help = EXAMPLES)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
