@@ -190,7 +190,7 @@ if __name__ == "__main__":
 #[test]
 #[requires("python3")]
 fn a_declared_secret_is_masked_wherever_it_is_set() {
-    let idle = "nemesis = ['none']\ncommand = ['true']";
+    let idle = "nemesis = ['none']\nworkload = 'none'";
     let test = "own-test = 't'\ntime-limit = '60s'\ncommand = ['python3', 'starter.py']";
     let fault = "own-faults.restart-with-token = 'starter.py'\nworkload = 'none'\n\
                  faults = [{ at-ms = 0, duration-ms = 50, kind = 'restart-with-token' }]";
@@ -238,8 +238,8 @@ fn a_secret_that_nothing_can_set_is_refused() {
         "start = ['sleep', '600']\nsecrets = ['unset', 'AT_TIMES', 'EMPTY']\n\
          options.unset = {}\npass-environment = ['AT_TIMES']",
     );
-    let mut simulate = labrys(project.path(), &format!("sim {SMALL} --time-limit 100ms -- true"));
-    finish(simulate.env("EMPTY", "")).expect_code(0);
+    let line = format!("sim {SMALL} --time-limit 100ms --workload none");
+    finish(labrys(project.path(), &line).env("EMPTY", "")).expect_code(0);
 }
 
 #[test]

@@ -6,6 +6,7 @@
 mod book;
 mod demo;
 mod dist;
+mod filters;
 mod languages;
 mod packages;
 mod tests;
@@ -26,10 +27,10 @@ const HELP: &str = "Usage: cargo xtask TASK [ARGS]
   test NAME  Run those of these tests whose names contain NAME
   test --all Also run the variations, the benchmarks and the slow tests, and fail if a \
     prerequisite is missing
-  lint       Check the Rust, Python, Go and JavaScript, the workflows and the book
+  lint       Check the code in each language, the workflows and the book
   book       Build the documentation in target/book, and check its links
   dist       Build the files of a release in target/dist
-  setup      Install the system packages that Labrys and its tests need (uses sudo apt-get)
+  setup      Install the system packages for Labrys, its tests and its lints (uses sudo apt-get)
   yardstick  Measure the CPU time in which default runs find published bugs (about an hour)
   store      Test the reference store in its own simulator: random runs, scenarios, model checking
   defects    Check that Labrys finds the known defects of the reference store
@@ -63,7 +64,10 @@ fn run() -> Result<ExitCode> {
             );
         }
         "demo" if args.is_empty() => demo::run()?,
-        "setup" if args.is_empty() => packages::install_for_tests(false)?,
+        "setup" if args.is_empty() => {
+            packages::install_for_tests(false)?;
+            languages::Sources::find()?.install_lints()?;
+        }
         "book" if args.is_empty() => book::build()?,
         "dist" if args.is_empty() => dist::build()?,
         "lint" if args.is_empty() => lint()?,
@@ -84,17 +88,22 @@ fn lint() -> Result<()> {
         tools::actionlint()?
             .args(["ci", "nightly", "release"].map(|name| format!(".github/workflows/{name}.yml"))),
     )?;
-    packages::install_for_lints()?;
+    let sources = languages::Sources::find()?;
+    sources.install_lints()?;
     languages::lint_python()?;
-    languages::lint_go()?;
+    sources.lint_go()?;
+    sources.lint_shell()?;
+    sources.lint_c_and_java()?;
     tools::require_node()?;
     for npm in [&["ci", "--silent"][..], &["run", "--silent", "check"]] {
         succeed(Command::new("npm").args(npm).current_dir("reports"))?;
     }
+    sources.lint_javascript()?;
     // `--all-targets` leaves out those with `test = false`.
     for targets in ["--all-targets", "--test=*"] {
         succeed(&mut cargo(&["clippy", "--workspace", targets, "--", "-D", "warnings"]))?;
     }
+    sources.lint_other_rust()?;
     succeed(cargo(&["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "-D warnings"))
 }
 

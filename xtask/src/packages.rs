@@ -16,6 +16,12 @@ type Package = (&'static str, &'static str);
 
 const FOR_LABRYS: &[Package] = &[("iproute2", "ip"), ("iptables", "iptables")];
 
+const FOR_LINTS: &[Package] = &[
+    ("golang-go", "go"),
+    ("python3-venv", "/usr/share/doc/python3-venv"),
+    ("shellcheck", "shellcheck"),
+];
+
 const FOR_TESTS: &[Package] = &[
     ("chromium", "chromium"),
     ("curl", "curl"),
@@ -78,9 +84,9 @@ pub fn install_for_labrys() -> Result<()> {
     install(FOR_LABRYS)
 }
 
-/// Installs what the lints of Go and Python need.
-pub fn install_for_lints() -> Result<()> {
-    install(&[("golang-go", "go"), ("python3-venv", "/usr/share/doc/python3-venv")])
+/// Installs what the lints need.
+pub fn install_for_lints(with_java: bool) -> Result<()> {
+    install(&[FOR_LINTS, if with_java { TOOLCHAINS } else { &[] }].concat())
 }
 
 /// Installs what the tests need. If a package cannot be installed, this fails when `all` is set.

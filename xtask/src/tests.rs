@@ -9,6 +9,7 @@ use std::time::UNIX_EPOCH;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
+use crate::filters::Names;
 use crate::{built, cargo, demo, dist, forget_this_package, packages, succeed, tools};
 
 /// All packages but the benchmarks and the tasks that run them. They must enable the same features
@@ -38,8 +39,13 @@ pub fn run(args: &[String]) -> Result<()> {
     let is_all = filters.len() < args.len();
     if !filters.is_empty() {
         packages::install_for_tests(is_all)?;
+        // nextest fails only if all filters together match nothing. What follows an option may be
+        // its value.
+        let parts: Vec<_> =
+            filters.iter().copied().take_while(|arg| !arg.starts_with('-')).collect();
+        names(is_all)?.check_parts(&parts)?;
         succeed(
-            nextest(is_all)?
+            nextest("run", is_all)?
                 .args(["--ignore-default-filter", "--final-status-level=fail"])
                 .args(filters),
         )
@@ -53,7 +59,8 @@ pub fn run(args: &[String]) -> Result<()> {
 fn run_second_tier() -> Result<()> {
     packages::install_for_tests(false)?;
     succeed(&mut doctests())?;
-    succeed(nextest(false)?.arg("--filterset").arg(second_tier_filter()?))
+    succeed(nextest("run", false)?.arg("--filterset").arg(second_tier_filter()?))?;
+    names(false)?.with_functions_in("xtask")?.check_configuration()
 }
 
 fn run_all_tiers() -> Result<()> {
@@ -61,7 +68,8 @@ fn run_all_tiers() -> Result<()> {
     packages::install_for_tests(true)?;
     // The tests of the release install these files.
     dist::build()?;
-    succeed(&mut nextest(true)?).and(succeed(doctests().arg("--profile=long")))?;
+    succeed(&mut nextest("run", true)?).and(succeed(doctests().arg("--profile=long")))?;
+    names(true)?.check_configuration()?;
     // It is the only build without the default features.
     demo::run()?;
     // The example is outside the workspace, so it also tests the Rust library without its features.
@@ -76,15 +84,19 @@ fn doctests() -> Command {
     cargo(&["test", "--doc", "--no-fail-fast", "--quiet"])
 }
 
-/// Returns the command that runs the first two tiers, or with `is_all` all three.
-fn nextest(is_all: bool) -> Result<Command> {
+fn names(is_all: bool) -> Result<Names> {
+    Names::from_nextest(&mut nextest("list", is_all)?)
+}
+
+/// Returns the command that runs or lists the first two tiers, or with `is_all` all three.
+fn nextest(verb: &str, is_all: bool) -> Result<Command> {
     let mut nextest = tools::nextest()?;
     forget_this_package(&mut nextest);
     nextest.envs(path_with_real_python().map(|path| ("PATH", path)));
     // See `tests/prerequisites/`.
     nextest.env("TEST_MACHINE", packages::machine_fingerprint().to_string());
     // Unlike `--tests`, a pattern also selects the targets with `test = false`.
-    nextest.args(["nextest", "run", "--lib", "--test=*"]);
+    nextest.args(["nextest", verb, "--lib", "--test=*"]);
     if is_all {
         nextest.env("ADYA", tools::adya()?);
         nextest.args(["--workspace", "--bins", "--cargo-profile=long"]);

@@ -58,9 +58,7 @@ impl Description {
         let is_declared = |other: &str| {
             self.secrets.iter().chain(options.secret.iter().flatten()).any(|name| name == other)
         };
-        let is_similar = |other: &str| {
-            strsim::osa_distance(&name.to_lowercase(), &other.to_lowercase()) <= other.len() / 6
-        };
+        let is_similar = |other: &str| strsim::osa_distance(name, other) <= other.len() / 6;
         let meant = known.iter().find(|other| is_similar(other) && !is_declared(other));
         // A test or a fault can start a node with any variable, and `other-options` takes any name.
         let takes_any_name = options.own_test.as_ref().is_some_and(|test| !test.is_empty())
