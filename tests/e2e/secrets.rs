@@ -190,23 +190,27 @@ if __name__ == "__main__":
 #[test]
 #[requires("python3")]
 fn a_declared_secret_is_masked_wherever_it_is_set() {
-    let idle = "nemesis = ['none']\nworkload = 'none'";
+    let kill = "workload = 'none'\n\
+                faults = [{ at-ms = 0, duration-ms = 50, kind = 'kill', target = 'all' }]";
     let test = "own-test = 't'\ntime-limit = '60s'\ncommand = ['python3', 'starter.py']";
     let fault = "own-faults.restart-with-token = 'starter.py'\nworkload = 'none'\n\
                  faults = [{ at-ms = 0, duration-ms = 50, kind = 'restart-with-token' }]";
-    for (setting, campaign) in [
-        ("roles.db.environment.TOKEN = '{token}'", idle),
-        ("roles.db = { variables.own = ['a-{token}'], environment.TOKEN = '{own}' }", idle),
-        ("environment.TOKEN = '{token}-{seed}'", idle),
+    // A value that a program chooses must also leave the simulator.
+    let both = "test sim";
+    for (commands, setting, campaign) in [
+        ("sim", "roles.db.environment.TOKEN = '{token}'", kill),
+        ("test", "roles.db = { variables.own = ['a-{token}'], environment.TOKEN = '{own}' }", kill),
+        ("test", "environment.TOKEN = '{token}-{seed}'", kill),
         (
+            "test",
             "roles.db = {}\njobs.seed.environment.TOKEN = '{token}'\n\
              jobs.seed.start = ['sh', '-c', 'echo token $TOKEN']",
-            idle,
+            kill,
         ),
-        ("", test),
-        ("", fault),
+        (both, "", test),
+        (both, "", fault),
     ] {
-        for command in ["test", "sim"] {
+        for command in commands.split(' ') {
             let project =
                 project(&format!("secrets = ['TOKEN']\noptions.token = {{}}\n{TELLER}\n{setting}"));
             let project = project.path();
@@ -238,8 +242,9 @@ fn a_secret_that_nothing_can_set_is_refused() {
         "start = ['sleep', '600']\nsecrets = ['unset', 'AT_TIMES', 'EMPTY']\n\
          options.unset = {}\npass-environment = ['AT_TIMES']",
     );
-    let line = format!("sim {SMALL} --time-limit 100ms --workload none");
-    finish(labrys(project.path(), &line).env("EMPTY", "")).expect_code(0);
+    let line = "sim --system db --swarm false --seed 1 --nodes 1 --workload none --nemesis kill \
+                --nemesis-interval 300ms --time-limit 3s";
+    finish(labrys(project.path(), line).env("EMPTY", "")).expect_code(0);
 }
 
 #[test]
