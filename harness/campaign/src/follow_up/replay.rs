@@ -64,7 +64,6 @@ pub(super) fn repeat(
     probes: Probes,
 ) -> Result<Vec<Effect>> {
     let trace = UnnamedFile::new()?;
-    // They hold what programs wrote, with any secrets, so they must not outlive a kill.
     let effects = UnnamedFile::new()?;
     let purpose = Purpose::Observation { probes: Box::new(probes), effects: effects.path() };
     let request = RunRequest { trace: Some(trace.path()), ..request(run, recording, purpose) };

@@ -11,7 +11,6 @@ use labrys_checker::violation::slug;
 use labrys_config::files::write_file;
 use labrys_config::run_directory::RunDirectory;
 use labrys_reports::story::{Access, CLIENTS, StepKind, StoryStep, Subject};
-use labrys_sanitize::secrets;
 use labrys_simulator::DIRECTORY;
 use labrys_simulator::control::TrapAction;
 use labrys_simulator::message::Intent;
@@ -111,11 +110,8 @@ fn step_of(effect: &Effect, nodes: &[String]) -> Option<StoryStep> {
         }
     };
     // A client may send its credentials in an encoding that no mask recognizes.
-    let data = if node == CLIENTS {
-        format!("{} bytes", effect.length)
-    } else {
-        secrets::mask(&effect.text)
-    };
+    let data =
+        if node == CLIENTS { format!("{} bytes", effect.length) } else { effect.text.clone() };
     let binary_bytes = (effect.is_binary && node != CLIENTS).then_some(effect.length);
     let time_ns = u64::try_from(effect.at.as_nanos()).ok()?;
     let file =

@@ -85,7 +85,8 @@ pub fn run(
             progress.show(seed, activity);
         }
     };
-    let observer = SeriesObserver { on_progress: &on_progress, announce, ..SeriesObserver::default() };
+    let observer =
+        SeriesObserver { on_progress: &on_progress, announce, ..SeriesObserver::default() };
     let mut runs = tester.run_series(&run_request, &series, &observer);
     let validity = crate::validity_of(&runs);
     let deciding = runs.iter().position(|run| run.is(Validity::Invalid));

@@ -105,7 +105,7 @@ pub enum Purpose {
     Observation {
         /// What to record.
         probes: Box<Probes>,
-        /// The file that gets the [effects](labrys_simulator::probe::Effect), as JSON.
+        /// The file that gets the [effects](labrys_simulator::probe::Effect), masked, as JSON.
         effects: PathBuf,
     },
 }

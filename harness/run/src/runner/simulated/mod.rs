@@ -101,7 +101,11 @@ pub(super) fn observe(
 ) -> Result<()> {
     let mut execution = Execution::new(request, config, system, directory, &tell)?;
     execution.supervision.probes = probes.clone();
-    let (summary, _) = execution.perform(&tell)?;
+    let (mut summary, _) = execution.perform(&tell)?;
+    // Only this process knows the secrets that a test has chosen during the run.
+    for effect in &mut summary.effects {
+        effect.text = labrys_sanitize::secrets::mask(&effect.text);
+    }
     std::fs::write(effects, serde_json::to_vec(&summary.effects)?)
         .context("writing a temporary file")
 }
