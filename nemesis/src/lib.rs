@@ -29,6 +29,7 @@
 mod connections;
 mod cpu_limiter;
 mod disk;
+mod disk_use;
 #[cfg(test)]
 mod fake;
 mod files;
@@ -44,6 +45,7 @@ pub use disk::{
     DiskError, Layout, describe_disk, errors_file, parse_point, points_file, run_disk, start_disk,
     stop_disk, with_syncs_reported,
 };
+pub use disk_use::{DiskUse, disk_use};
 pub use inject::{
     BadRunTag, ClientError, Engine, Entry, Journal, JournalError, JournalState, MemoryLimitRecord,
     NemesisClient, OTHER_VERSION, Programs, Resolver, RuleKind, RunTag, ServeConfig, SharedEngine,

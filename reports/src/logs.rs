@@ -152,6 +152,8 @@ fn describe(event: EventRef<'_>, seen: Observation) -> Option<String> {
         | Clock { .. }
         | RunStarted { .. }
         | Planned(_)
+        | ImpliedFaults(_)
+        | Wrote { .. }
         | Attached { .. }
         | Assertion { .. }
         | CommandScope { .. }

@@ -18,6 +18,7 @@ mod dates;
 mod defaults;
 mod directories;
 mod docs;
+mod effects;
 mod ends;
 mod engines;
 mod errors;

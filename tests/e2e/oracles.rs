@@ -401,7 +401,8 @@ fn a_panic_in_a_file_that_the_description_does_not_list_is_unknown() {
     let outside = format!("exec 5>> {}/$$.txt; echo panic: bad >&5", elsewhere.path().display());
     let append = "mkdir -p out; echo panic: bad >> out/trace";
     let named = ["out/trace", "panic: bad", "`logs.files`", "`logs.allowed`"];
-    let harmless = "echo panic: a >> {data}/values; printf '\\0\\npanic: b\\n' >> table; \
+    let harmless = "echo panic: a >> {data}/values; grep -q a {data}/values; \
+        printf '\\0\\npanic: b\\n' >> table; \
         echo fine >> prepared; cp {system}/script.py .";
     let prepare = "prepare = [['sh', '-c', 'echo panic: old > prepared']]";
     for (command, write, fields, code, words) in [

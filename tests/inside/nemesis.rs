@@ -121,8 +121,12 @@ impl Fixture {
             let words = words.iter().map(|word| (*word).to_owned());
             CommandLine(words.chain([flag.display().to_string()]).collect())
         };
-        let raise =
-            NodeCommand { run: line(&["touch"]), undo: Some(line(&["rm", "-f"])), verify: None };
+        let raise = NodeCommand {
+            run: line(&["touch"]),
+            undo: Some(line(&["rm", "-f"])),
+            verify: None,
+            by_default: false,
+        };
         let daemon = |(node, name): (usize, String)| {
             let mut daemon = db.daemon_spec(node);
             daemon

@@ -41,6 +41,9 @@ pub struct NodeCommand {
     /// Reads the state that the command changes. If it is absent, a successful `run` counts as
     /// having taken effect.
     pub verify: Option<Verify>,
+    /// Whether default runs and `--nemesis all` include it, if it has a name of your own.
+    #[serde(rename = "by-default", skip_serializing_if = "std::ops::Not::not")]
+    pub by_default: bool,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -48,7 +51,7 @@ pub struct NodeCommand {
     untagged,
     deny_unknown_fields,
     expecting = "a command (a list of arguments), or a table with `run` and optional \
-                 `undo` and `verify`"
+                 `undo`, `verify` and `by-default`"
 )]
 #[schemars(rename = "CommandOrTable")]
 enum RawCommand {
@@ -61,14 +64,22 @@ enum RawCommand {
         /// Reads the state that the command changes. If it is absent, a successful `run` counts as
         /// having taken effect.
         verify: Option<Verify>,
+        /// Whether default runs and `--nemesis all` include it, if it has a name of your own. The
+        /// default is false, because a correct system need not tolerate a command.
+        #[serde(default, rename = "by-default")]
+        by_default: bool,
     },
 }
 
 impl From<RawCommand> for NodeCommand {
     fn from(raw: RawCommand) -> NodeCommand {
         match raw {
-            RawCommand::Line(run) => NodeCommand { run, undo: None, verify: None },
-            RawCommand::Table { run, undo, verify } => NodeCommand { run, undo, verify },
+            RawCommand::Line(run) => {
+                NodeCommand { run, undo: None, verify: None, by_default: false }
+            }
+            RawCommand::Table { run, undo, verify, by_default } => {
+                NodeCommand { run, undo, verify, by_default }
+            }
         }
     }
 }
@@ -90,7 +101,7 @@ impl Commands {
     /// Puts `words` in front of each command line.
     pub fn prefix(&mut self, words: &[String]) {
         let mut lines = Vec::new();
-        for NodeCommand { run, undo, verify } in self.by_name.values_mut() {
+        for NodeCommand { run, undo, verify, .. } in self.by_name.values_mut() {
             lines.push(run);
             lines.extend(undo);
             lines.extend(verify.as_mut().map(|verify| &mut verify.command));
@@ -261,6 +272,7 @@ impl NodeCommand {
             run: line(&self.run),
             undo: self.undo.as_ref().map(line),
             verify: self.verify.as_ref().map(verify),
+            by_default: self.by_default,
         }
     }
 }

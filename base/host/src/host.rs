@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use thiserror::Error;
 
 use crate::daemon::DaemonSpec;
+use crate::data_survey::{DataSurvey, SurveyedData};
 use crate::process::{ProcessIdentity, ProcessState, Signal};
 use crate::text_files::{FileSearch, TextFile};
 
@@ -123,6 +124,11 @@ pub trait Host: Send + Sync {
         Vec::new()
     }
 
+    /// Returns the PIDs of the processes that listen on `port`. Only this machine can tell.
+    fn listeners(&self, _port: u16) -> Vec<i32> {
+        Vec::new()
+    }
+
     /// From now on, runs commands in the network namespace that the node's container has now.
     /// Returns when they first ran there, or `None` if the node is not in a container.
     ///
@@ -172,6 +178,12 @@ pub trait Host: Send + Sync {
             writers.push(daemon);
         }
         Ok(search.run(&writers))
+    }
+
+    /// Returns how long the files of a data directory are, and which have been read since the first
+    /// call.
+    fn survey_data(&self, survey: &DataSurvey) -> Result<SurveyedData, HostError> {
+        Ok(survey.run())
     }
 
     /// Like [`Host::read_file_from`], but reads at most `most_bytes`.

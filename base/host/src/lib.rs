@@ -5,6 +5,7 @@
 
 mod commands;
 mod daemon;
+mod data_survey;
 mod faketime;
 mod host;
 mod network;
@@ -18,8 +19,10 @@ pub use commands::{
     NodeCommandName, Verify,
 };
 pub use daemon::{DAEMON_FILE, DaemonSpec};
+pub use data_survey::{DataSurvey, SurveyedData};
 pub use faketime::{
-    ClockMechanism, FakeTime, Jump, LIBFAKETIME_FIX, Libfaketime, find_libfaketime, is_go,
+    ClockMechanism, FakeTime, Jump, LIBFAKETIME_FIX, Libfaketime, bypass_reason, find_libfaketime,
+    is_go,
 };
 pub use host::{CLIENTS, Host, HostError, NETWORK_FILES};
 pub use network::{Firewall, SharedNetwork};

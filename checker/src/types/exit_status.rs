@@ -26,6 +26,36 @@ impl ExitStatus {
     }
 }
 
+/// Why the exit of a node's process is no crash.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum ExitExcuse {
+    /// Labrys has killed or stopped it.
+    Signalled,
+    /// It has exited at a failpoint.
+    Failpoint,
+    /// It has logged its removal from the cluster.
+    Removed,
+    /// Its restart policy covers the exit, and other nodes were not up yet, or no longer.
+    OthersDown,
+    /// A command of the user's may have shut it down.
+    Command,
+    /// A test or a fault has called `may_exit`.
+    Allowed,
+    /// A test or a fault has started it in another way, with which it has not come up.
+    ChangedStart,
+    /// A fault of the user's has failed, so the cluster was in a state that nobody intended.
+    BrokenFault,
+    /// A fault at an I/O point or a message has killed it.
+    KilledAtPoint,
+    /// Its disk has returned an injected error, or damaged data.
+    DiskError,
+    /// A fault has limited its memory.
+    MemoryLimit,
+}
+
 impl fmt::Display for ExitStatus {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -13,7 +13,7 @@ use super::violation::ViolationId;
 use serde_json::{Value as Json, json};
 
 use crate::types::checker::CheckError;
-pub use crate::types::exit_status::ExitStatus;
+pub use crate::types::exit_status::{ExitExcuse, ExitStatus};
 use crate::types::verdict::{UnknownKind, Validity};
 
 /// The index of an [`Observation::Digest`] that was taken at the end of a run, after the replicas
@@ -51,7 +51,7 @@ pub enum Observation {
     },
     /// The digest of the node's state after applying this log index.
     Digest { node: String, applied: u64, digest: String },
-    /// The node's process exited. `expected` says whether the harness or the nemesis caused it.
+    /// The node's process exited. `expected` says that this is no crash, and `excuse` why.
     /// `environment` is the reason, if the environment is to blame. `log` is the tail of
     /// `log_file`, a path in the run directory. `is_restarted` says that the node's restart policy
     /// covers the exit, which a fault can then explain.
@@ -59,6 +59,8 @@ pub enum Observation {
         node: String,
         status: ExitStatus,
         expected: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        excuse: Option<ExitExcuse>,
         #[serde(skip_serializing_if = "Option::is_none")]
         environment: Option<String>,
         #[serde(default)]
@@ -116,6 +118,11 @@ pub enum Observation {
     },
     /// What the run is meant to test. It precedes the first operation.
     Planned(Planned),
+    /// Faults that must have tested something, although the plan does not require them.
+    ImpliedFaults(ImpliedFaults),
+    /// Whether the node has written to its disk during the run, and to its data directory there.
+    /// It is recorded only if some [`ImpliedFaults`] depend on it.
+    Wrote { node: String, disk: bool, data: bool },
     /// A fault was skipped: its trigger did not occur, the nemesis was busy, or the outage budget
     /// was spent.
     FaultNotInjected { fault: u64, kind: String, waited_for: String },
@@ -281,8 +288,8 @@ pub struct Planned {
     /// Whether Labrys has chosen the times and the targets of the faults, rather than the user.
     #[serde(default)]
     pub are_random: bool,
-    /// The families of faults that default runs of this system have. Empty if the user chose the
-    /// faults.
+    /// The families of faults that default runs of this system have, and the user's own faults and
+    /// commands in them. Empty if the user chose the faults.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub default_families: Vec<String>,
     /// The trials. These are known only afterwards, so a run that has any records its plan again.
@@ -306,6 +313,37 @@ pub struct RequestedFaults {
     /// Why the plan has no such fault, if it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub left_out: Option<String>,
+}
+
+/// The faults of one kind that a test or one of the user's faults has begun, or that a default run
+/// has because the system promises to survive them. It is covered if one of them takes effect, or
+/// has within its reach something that is in use.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub struct ImpliedFaults {
+    /// The subject of a sentence about it, e.g. ``the test's `power-cut` ``.
+    pub name: String,
+    /// The ids of its faults.
+    pub ids: Vec<u64>,
+    /// What its faults reach. Without a reach, only an effect counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reach: Option<Reach>,
+    /// Whether the user has chosen their nodes. Otherwise they could have hit any node.
+    pub are_aimed: bool,
+}
+
+/// What a fault holds while it is active, whether or not the system uses that meanwhile.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum Reach {
+    /// A node's process, clock or links.
+    Node,
+    /// A node's working directory, including its data directory.
+    Disk,
+    /// A node's data directory.
+    Data,
 }
 
 impl Observation {

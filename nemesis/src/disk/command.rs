@@ -90,6 +90,12 @@ pub struct Layout {
     pub logs: Vec<PathBuf>,
 }
 
+impl Layout {
+    /// The directory beside the mount point that stands for the data directory in the copies of the
+    /// other text files.
+    pub const DATA_COPIES: &str = "data.labrys-text";
+}
+
 /// The result of starting an action.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum DiskOutcome {
@@ -137,8 +143,18 @@ pub(crate) struct DiskResponse {
     /// Whether the node keeps its data on the disk. On ext4, that means that a file had content at
     /// a power cut.
     pub is_written: bool,
+    /// Where the node has written at all. Unknown on ext4.
+    #[serde(default)]
+    pub written: Written,
     /// The error, if power could not be restored.
     pub still_off: Option<String>,
+}
+
+/// The places that a node has written to since its set-up, as [`crate::DiskUse`] defines them.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Written {
+    pub data: bool,
+    pub outside: bool,
 }
 
 /// Returns the path of the disk's log of [`DiskError`]s.

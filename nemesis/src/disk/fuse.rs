@@ -17,7 +17,7 @@ use labrys_simulator::device::Notice;
 use nix::mount::{MntFlags, umount2};
 
 use super::command::{
-    DiskAction, DiskCommand, DiskOutcome, DiskResponse, Layout, errors_file, points_file,
+    DiskAction, DiskCommand, DiskOutcome, DiskResponse, Layout, Written, errors_file, points_file,
     store_directory, syncs_socket,
 };
 use super::device::Disk;
@@ -194,6 +194,11 @@ impl Backend for Fuse {
             answer.syncs = disk.syncs;
             answer.lost_at_point.clone_from(&disk.lost_at_point);
             answer.is_written = disk.is_in_use();
+            // Changes of mapped files arrive late.
+            let has_mapped = disk.mapped.iter().any(|ino| disk.volume.is_data(*ino));
+            let mut written = self.disk.written();
+            written.data |= has_mapped;
+            answer.written = *written;
         }
         self.disk.lost.notify_all();
         invalidate(&self.notifier, changed);
@@ -201,6 +206,7 @@ impl Backend for Fuse {
 
     fn adopt(&mut self, layout: &Layout) {
         self.disk.lock().adopt(layout);
+        *self.disk.written() = Written::default();
     }
 
     fn handle(&mut self, notice: Notice) -> io::Result<()> {

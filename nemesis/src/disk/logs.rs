@@ -3,8 +3,9 @@
 //! Nothing tells a log from a write-ahead log in text, so a cut spares no file. Instead, what a
 //! file has gained is first appended to a copy, at the same path beside the mount point. The logs
 //! that the description names are copied as they grow. Any other text file that the node has
-//! changed outside its data directory is copied from the first cut on. Such a copy holds what the
-//! file would hold if the cuts had taken nothing, so it is emptied when the node empties the file.
+//! changed is copied from the first cut on, those in its data directory to [`Layout::DATA_COPIES`].
+//! Such a copy holds what the file would hold if the cuts had taken nothing, so it is emptied when
+//! the node empties the file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
@@ -77,8 +78,13 @@ impl LogCopies {
     /// Ends the set-up of the node.
     pub fn begin(&mut self, layout: &Layout) {
         self.layout = Some(layout.clone());
-        self.installed = self.files_outside_data().collect();
+        self.installed = self.files().collect();
         self.follow_named();
+    }
+
+    /// Returns whether the description names this file as a log.
+    pub fn is_named(&self, name: &Path) -> bool {
+        self.layout.iter().any(|layout| layout.logs.iter().any(|log| log == name))
     }
 
     /// Copies what the named logs have gained.
@@ -99,7 +105,7 @@ impl LogCopies {
 
     /// Copies what a cut could take from any log.
     pub fn before_cut(&mut self) {
-        let changed = self.files_outside_data().filter(|(name, changed)| {
+        let changed = self.files().filter(|(name, changed)| {
             !self.copied.contains_key(name) && self.installed.get(name) != Some(changed)
         });
         let new: Vec<PathBuf> = changed.map(|(name, _)| name).collect();
@@ -131,14 +137,13 @@ impl LogCopies {
         }
     }
 
-    /// Returns the regular files outside the data directory, with the times of their last changes.
-    fn files_outside_data(&self) -> impl Iterator<Item = (PathBuf, (i64, i64))> {
+    /// Returns the regular files, with the times of their last changes.
+    fn files(&self) -> impl Iterator<Item = (PathBuf, (i64, i64))> {
         let walk = |layout: &Layout| {
-            let data = self.root.join(&layout.data);
             // The copies that a fault makes of the data directory.
             let copies = format!("{}.labrys-", layout.data.display());
             WalkDir::new(&self.root).into_iter().filter_entry(move |entry| {
-                entry.path() != data && !entry.file_name().to_string_lossy().starts_with(&copies)
+                !entry.file_name().to_string_lossy().starts_with(&copies)
             })
         };
         self.layout.iter().flat_map(walk).flatten().filter_map(|entry| {
@@ -185,7 +190,12 @@ impl LogCopies {
     }
 
     fn copy_path(&self, name: &Path) -> PathBuf {
-        self.mount_point.with_file_name(name)
+        match self.layout.as_ref().and_then(|layout| name.strip_prefix(&layout.data).ok()) {
+            Some(inside) if !self.is_named(name) => {
+                self.mount_point.with_file_name(Layout::DATA_COPIES).join(inside)
+            }
+            Some(_) | None => self.mount_point.with_file_name(name),
+        }
     }
 
     fn follow(&mut self, name: &Path) {
@@ -208,7 +218,7 @@ impl LogCopies {
         let progress = &self.copied[name];
         let start = if progress.fits(&file) {
             progress.offset
-        } else if self.layout.iter().any(|layout| layout.logs.iter().any(|log| log == name)) {
+        } else if self.is_named(name) {
             self.end_line(name)?;
             0
         } else {
@@ -283,6 +293,7 @@ mod tests {
         assert_eq!(read("current").unwrap(), "one\ntwo\nthr\nfour\nemptied\n");
         assert_eq!(read("logs/other").unwrap(), "emptied\n");
         assert_eq!(["installed", "binary", "data/wal", "loop"].map(read), [const { None }; 4]);
+        assert_eq!(read("data.labrys-text/wal").unwrap(), "text\n");
         assert_eq!(read("ours").unwrap(), "Labrys's\n");
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use labrys_faults::types::PointAction;
 use nix::errno::Errno;
 
+use super::command::Written;
 use super::device::{DelayedSync, Disk};
 use super::held::Pages;
 use super::names::{Ino, ROOT};
@@ -29,6 +30,7 @@ pub(super) struct Shared {
     /// Notified after a power cut.
     pub lost: Condvar,
     pub time: Time,
+    written: Mutex<Written>,
 }
 
 /// An operation that changes persistent state, on an inode or on a name in a directory.
@@ -36,7 +38,12 @@ type Point<'a> = (&'a str, Ino, Option<&'a OsStr>);
 
 impl Shared {
     pub fn new(disk: Disk, time: Time) -> Shared {
-        Shared { disk: Mutex::new(disk), lost: Condvar::new(), time }
+        Shared { disk: Mutex::new(disk), lost: Condvar::new(), time, written: Mutex::default() }
+    }
+
+    /// Returns where the node has written. The disk may be locked before this, but not after it.
+    pub fn written(&self) -> MutexGuard<'_, Written> {
+        self.written.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Disk> {
@@ -88,6 +95,13 @@ impl Shared {
         }
         let mut path = disk.volume.tree.name(ino);
         path.extend(name);
+        match (operation, disk.volume.is_data(ino)) {
+            ("rename", false) => self.written().outside = true,
+            ("write" | "spanning-write", true) if !disk.logs.is_named(&path) => {
+                self.written().data = true;
+            }
+            _ => {}
+        }
         let point = points::name(operation, &path.to_string_lossy());
         let Some((fault_id, armed)) = disk.points.reach(&point, thread, self.time.now()) else {
             return perform(&mut disk);
@@ -174,6 +188,9 @@ impl Shared {
             Scope::Data(ino, _) | Scope::File(ino, _) | Scope::Directory(ino) => ino,
             Scope::Everything => ROOT,
         };
+        if matches!(scope, Scope::Data(..) | Scope::File(..)) && !self.lock().volume.is_data(ino) {
+            self.written().outside = true;
+        }
         let is_spanning = self.lock().volume.unsynced(ino).is_some_and(Unsynced::spans_pages);
         let operation = if is_spanning { "spanning-sync" } else { "sync" };
         let drop_dirty_pages = |disk: &mut Disk| {

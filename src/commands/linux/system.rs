@@ -194,11 +194,13 @@ fn show(system: &System) -> Outcome {
         );
     }
     let own = description.own_faults.0.iter().filter(|(_, fault)| fault.by_default);
+    let commands = description.own_commands();
     let families: Vec<&str> = swarm::tables::UNIVERSAL_FAMILIES
         .iter()
         .chain(&description.faults)
         .map(|family| family.name())
         .chain(own.map(|(name, _)| name.as_str()))
+        .chain(commands.default_names())
         .collect();
     println!("faults in default runs: {} (see docs/faults.md)", families.join(", "));
     for group in description.groups(&description.node_names(0)) {

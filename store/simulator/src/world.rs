@@ -638,6 +638,7 @@ impl World {
             node: self.nodes[node].name.clone(),
             status: ExitStatus::Other(cause.status.to_owned()),
             expected: is_fault,
+            excuse: is_fault.then_some(labrys_checker::observer::ExitExcuse::DiskError),
             environment: None,
             log: vec![cause.detail],
             log_file: None,

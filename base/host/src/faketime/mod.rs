@@ -177,9 +177,9 @@ fn read_first_page(program: &Path) -> std::io::Result<Vec<u8>> {
     Ok(head)
 }
 
-/// Returns why the program bypasses the library, if it does. Go programs bypass it even if they
-/// load it, because they do not read the clock through libc.
-fn bypass_reason(head: &[u8]) -> Option<&'static str> {
+/// Returns why a program with this first page bypasses the library, if it does. Go programs bypass
+/// it even if they load it, because they do not read the clock through libc.
+pub fn bypass_reason(head: &[u8]) -> Option<&'static str> {
     if is_go(head) {
         Some("is written in Go")
     } else {

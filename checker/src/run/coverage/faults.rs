@@ -1,4 +1,9 @@
-//! Which faults took effect.
+//! Which faults took effect, and the one rule for those that must.
+//!
+//! A fault that the user has named must take effect: in `--nemesis`, in a schedule, in a test, or
+//! as a step of a fault of their own. A program also chooses the moment, and may want a fault that
+//! finds nothing to do, such as a partition of idle nodes. So for its faults it is enough to have
+//! within their [`Reach`] something that the system uses at any time of the run.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +13,7 @@ use rustc_hash::FxHashMap;
 use super::run::{Run, count};
 use crate::support::spans::{merged, overlaps, span};
 use crate::types::account::{FaultCoverage, Gap, Missed};
-use crate::types::observer::{Observation, RequestedFaults};
+use crate::types::observer::{ImpliedFaults, Observation, Reach, RequestedFaults};
 
 pub(super) fn tallies(run: &Run<'_>) -> BTreeMap<String, FaultCoverage> {
     let mut families: BTreeMap<String, FaultCoverage> = BTreeMap::new();
@@ -48,12 +53,70 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
         Some(Gap::Fault { name: requested.name.clone(), is_required: requested.is_required, why })
     };
     let of_requested = run.planned.faults.iter().filter_map(gap);
-    of_requested.chain(none_during_operations(run)).chain(families_not_tried(run)).collect()
+    let of_implied = run.observations.iter().filter_map(|seen| {
+        let Observation::ImpliedFaults(implied) = seen else { return None };
+        gap_of_implied(run, implied, &applied)
+    });
+    let of_run = none_during_operations(run).into_iter().chain(families_not_tried(run));
+    of_requested.chain(of_implied).chain(of_run).collect()
+}
+
+fn gap_of_implied(
+    run: &Run<'_>,
+    implied: &ImpliedFaults,
+    applied: &FxHashMap<u64, &RecordedFault>,
+) -> Option<Gap> {
+    let ImpliedFaults { name, ids, reach, are_aimed } = implied;
+    let faults: Vec<&RecordedFault> =
+        ids.iter().filter_map(|id| applied.get(id).copied()).collect();
+    // A fault that could not be applied was an error of the call that began it.
+    let first = faults.first()?;
+    if faults.iter().any(|fault| took_effect(fault)) {
+        return None;
+    }
+    let why = Missed::NoEffect { applied: faults.len() as u64, evidence: first.evidence.clone() };
+    let missed = Gap::Fault { name: name.clone(), is_required: true, why };
+    let (writers, place) = match reach {
+        None => return Some(missed),
+        Some(Reach::Node) => return None,
+        Some(Reach::Disk) => (writers(run, |disk, _| disk), "its disk"),
+        Some(Reach::Data) => (writers(run, |_, data| data), "its data directory"),
+    };
+    if writers.is_empty() {
+        let reason = format!(
+            "{name} touched none of the system's data: no node wrote to {place} during the whole \
+             run. Let the nodes keep their data in {{data}}, or set `require-effect` to `none`"
+        );
+        return Some(Gap::NotTested { reason });
+    }
+    // A replica that has stored nothing yet is still a place where its role keeps data.
+    let mut hit = faults.iter().flat_map(|fault| &fault.nodes);
+    let has_hit_writer =
+        hit.any(|node| writers.iter().any(|writer| group_of(run, writer) == group_of(run, node)));
+    (*are_aimed && !has_hit_writer).then_some(missed)
+}
+
+/// Returns the nodes that have written to a place. `is_place` gets the fields of
+/// [`Observation::Wrote`].
+fn writers<'r>(run: &'r Run<'_>, is_place: fn(bool, bool) -> bool) -> Vec<&'r String> {
+    let writer = |seen: &'r Observation| {
+        let Observation::Wrote { node, disk, data } = seen else { return None };
+        is_place(*disk, *data).then_some(node)
+    };
+    run.observations.iter().filter_map(writer).collect()
+}
+
+fn group_of<'r>(run: &'r Run<'_>, node: &String) -> Option<&'r String> {
+    run.observations.iter().find_map(|seen| {
+        let Observation::Group { name, nodes } = seen else { return None };
+        nodes.contains(node).then_some(name)
+    })
 }
 
 fn families_not_tried(run: &Run<'_>) -> Option<Gap> {
     let mut families = run.planned.default_families.clone();
-    families.retain(|family| run.faults.iter().all(|fault| fault.kind() != family));
+    // A command of the user's belongs to the family `application`, but has a name of its own.
+    families.retain(|name| run.faults.iter().all(|it| it.kind() != name && it.name != *name));
     (!families.is_empty()).then_some(Gap::FamiliesNotTried { families })
 }
 

@@ -7,7 +7,7 @@
 //!   (`operations`, `keys`).
 //! - No function was only ever rejected, and no reply was unreadable (`operations`).
 //! - The system was not down for many failover times while no fault was active (`outages`).
-//! - Each fault that the user named took effect (`faults`).
+//! - Each fault that the user named took effect, and disk faults reached the data (`faults`).
 //! - The user's own checkers object when the results are scrambled (`scramble`).
 //! - The harness has recorded no [`Observation::NotTested`].
 //!

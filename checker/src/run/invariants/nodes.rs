@@ -165,6 +165,7 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
             log,
             log_file,
             is_restarted,
+            ..
         } = observation
         else {
             continue;

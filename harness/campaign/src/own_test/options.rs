@@ -92,7 +92,9 @@ fn parse(options: &serde_json::Map<String, Value>) -> Result<TestOptions> {
             ("option", Value::Object(table)) => {
                 table.iter().map(|(name, value)| format!("{name}={}", text(value))).collect()
             }
-            ("nemesis" | "needs" | "defect", Value::String(list)) => list.split(',').collect(),
+            ("nemesis" | "needs" | "defect" | "require-effect", Value::String(list)) => {
+                list.split(',').collect()
+            }
             _ => value.clone(),
         };
         keys.insert(key, value);

@@ -475,6 +475,17 @@ impl Description {
         self.ready.iter().chain(&self.leads).filter_map(Question::command).chain(&self.digest)
     }
 
+    /// Returns the words of the commands that ask whether a node is ready, leads, or is in a state.
+    pub fn polled_words(&self) -> Vec<String> {
+        let mut words = Vec::new();
+        for role in self.of_each_role() {
+            let questions = role.ready.iter().chain(&role.leads).filter_map(Question::command);
+            words.extend(questions.flatten().cloned());
+        }
+        words.extend(self.states.values().flat_map(|state| &state.command).flatten().cloned());
+        words
+    }
+
     /// Returns the failover time under these options (`NAME=VALUE`), or `None` if the description
     /// does not state one.
     pub fn failover(&self, options: &[String]) -> Option<Duration> {

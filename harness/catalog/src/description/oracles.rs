@@ -45,6 +45,13 @@ const RUNTIME_ERRORS: [&str; 6] = [
 static DEFAULTS: LazyLock<RegexSet> =
     LazyLock::new(|| RegexSet::new(RUNTIME_ERRORS).expect("the patterns are tested"));
 
+/// Reports of a sanitizer, and those with which Go and Java replace death by SIGSEGV, SIGBUS or
+/// SIGILL.
+pub const MEMORY_ERRORS: &str = concat!(
+    r"(ERROR|WARNING): \w+Sanitizer|:\d+:\d+: runtime error: ",
+    r"|^(\[signal |# +)?SIG(SEGV|BUS|ILL)(: | \(0x)",
+);
+
 /// The errors that disk faults inject. A process may report one by a panic, whether or not it
 /// survives that.
 const DISK_ERRORS: &str = r"(?i)input/output error|no space left on device";
@@ -149,6 +156,20 @@ impl LogPatterns {
         let own = RegexSet::new(own).expect("the patterns were checked");
         let allowed = self.compile(self.allowed.iter(), None).expect("the patterns were checked");
         move |line| (own.is_match(line) || DEFAULTS.is_match(line)) && !allowed.is_match(line)
+    }
+
+    /// Returns whether a part of the log of `node` reports a memory error that is not allowed.
+    pub fn reports_memory_error(&self, node: &str, log: &[u8]) -> bool {
+        static REPORT: LazyLock<Regex> =
+            LazyLock::new(|| Regex::new(MEMORY_ERRORS).expect("the pattern is tested"));
+        let log = String::from_utf8_lossy(log);
+        let mut reports = log.lines().filter(|line| REPORT.is_match(line)).peekable();
+        if reports.peek().is_none() {
+            return false;
+        }
+        let allowed =
+            self.compile(self.allowed.iter(), Some(node)).expect("the patterns were checked");
+        reports.any(|line| !allowed.is_match(line))
     }
 
     /// Returns the violations in the log of `node`. `age_ms` says how long ago the line with a

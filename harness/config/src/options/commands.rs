@@ -24,6 +24,13 @@ impl UserCommands {
         };
         self.0.keys().filter(is_custom).cloned().collect()
     }
+
+    /// Returns the names of the custom commands that default runs include.
+    pub fn default_names(&self) -> impl Iterator<Item = &str> {
+        let custom = self.custom_names();
+        let chosen = self.0.iter().filter(move |(name, it)| it.by_default && custom.contains(name));
+        chosen.map(|(name, _)| name.as_str())
+    }
 }
 
 impl TestConfig {

@@ -140,10 +140,7 @@ impl TestConfig {
             let names = match name {
                 "all" => {
                     let ours = tolerated_families().filter_map(|family| self.kind_for_all(family));
-                    let own = self.own_faults.0.iter().filter(|(_, fault)| fault.by_default);
-                    ours.map(|name| -> &str { name })
-                        .chain(own.map(|(name, _)| name.as_str()))
-                        .collect()
+                    ours.map(|name| -> &str { name }).chain(self.own_default_kinds()).collect()
                 }
                 name => vec![name],
             };
@@ -163,6 +160,12 @@ impl TestConfig {
             }
         }
         Ok(kinds)
+    }
+
+    /// Returns the user's own faults and commands that default runs and `--nemesis all` include.
+    pub fn own_default_kinds(&self) -> impl Iterator<Item = &str> {
+        let faults = self.own_faults.0.iter().filter(|(_, fault)| fault.by_default);
+        faults.map(|(name, _)| name.as_str()).chain(self.commands.default_names())
     }
 
     /// Returns the kinds from which faults are planned. Explicit faults replace them.

@@ -8,7 +8,15 @@ use super::Session;
 use super::protocol::{Begun, CallError, NodeState};
 
 impl Session<'_> {
+    /// Begins a fault that the program has asked for, and that the run must therefore test.
     pub(super) fn begin(self, fault: &Fault) -> Result<Begun, CallError> {
+        let begun = self.begin_optional(fault)?;
+        self.driver.require(begun.id);
+        Ok(begun)
+    }
+
+    /// Begins a fault that need not take effect.
+    pub(super) fn begin_optional(self, fault: &Fault) -> Result<Begun, CallError> {
         self.check(fault)?;
         let (id, resolved, _) = self.driver.begin(fault, self.scope.within)?;
         let nodes: Vec<String> = resolved.nodes().into_iter().map(str::to_owned).collect();

@@ -84,7 +84,7 @@ impl Session<'_> {
                     && start.wait.unwrap_or(true)
                     && let Entry::Vacant(place) = lock(&self.scope.unproven_starts).entry(node)
                 {
-                    let excuse = self.excuse(node, Excused::AnyExit)?;
+                    let excuse = self.excuse(node, Excused::ChangedStart)?;
                     place.insert((cluster.daemon_spec(node), excuse));
                 }
                 self.set_spec(node, spec)?;
@@ -142,7 +142,7 @@ impl Session<'_> {
         pending.retain(|name| !lock(&self.scope.switched).contains(name));
         if !pending.is_empty() {
             let target = Target::Named(pending.clone());
-            self.begin(&Fault::Restart { target, data: RestartData::OtherVersion })?;
+            self.begin_optional(&Fault::Restart { target, data: RestartData::OtherVersion })?;
             lock(&self.scope.switched).extend(pending);
         }
         Ok(())
@@ -196,7 +196,8 @@ impl Session<'_> {
                 continue;
             }
             if !others.is_empty() {
-                let successor = self.begin(&Fault::Kill { target: Target::Named(others) })?;
+                let successor =
+                    self.begin_optional(&Fault::Kill { target: Target::Named(others) })?;
                 lock(&self.scope.successors).insert(id, successor.id);
             }
             self.driver.end(id)?;
@@ -231,7 +232,7 @@ impl Session<'_> {
         self.check_is_ours("let a node exit")?;
         let node = self.control.node(name)?;
         if is_allowed {
-            return Ok(self.excuse(node, Excused::AnyExit).map(drop)?);
+            return Ok(self.excuse(node, Excused::MayExit).map(drop)?);
         }
         // They stay in the list, so that the end of the scope starts a node that is still down.
         for excuse in lock(&self.scope.excuses).iter().filter(|excuse| excuse.node == node) {

@@ -17,7 +17,7 @@ use labrys_testbed::process::lock;
 use super::program::FaultProgram;
 use super::protocol::{Request, Response, VERSION};
 use super::{Control, Scope, Session};
-use crate::faults::{FaultDriver, OwnEffect, UserFaults};
+use crate::faults::{FaultDriver, OwnEffect, OwnProgress, UserFaults};
 use crate::under_test::Excused;
 
 /// The longest text of a program that is kept. A traceback has a few thousand characters.
@@ -184,7 +184,7 @@ impl UserFaults for OwnFaults {
         let declined = |reason: &str| OwnEffect {
             nodes: Vec::new(),
             result: format!("declined: {}", shortened(reason)),
-            took_effect: false,
+            progress: OwnProgress::Nothing,
         };
         let mut fault = lock(&self.faults[name]);
         if fault.active.is_some() {
@@ -207,7 +207,11 @@ impl UserFaults for OwnFaults {
                 }
                 fault.has_ever_begun = true;
                 let result = result.map_or("began".to_owned(), |text| shortened(&text));
-                Ok(OwnEffect { nodes: nodes.unwrap_or(hit), result, took_effect: true })
+                Ok(OwnEffect {
+                    nodes: nodes.unwrap_or(hit),
+                    result,
+                    progress: OwnProgress::Complete,
+                })
             }
             Response::Declined { reason } if hit.is_empty() => {
                 fault.active = None;
@@ -219,11 +223,9 @@ impl UserFaults for OwnFaults {
                 if was_alone && driver.is_alone(id) {
                     fault.unexplained.get_or_insert(error);
                 }
-                Ok(OwnEffect {
-                    took_effect: !hit.is_empty(),
-                    nodes: hit,
-                    result: shortened(&result),
-                })
+                let progress =
+                    if hit.is_empty() { OwnProgress::Nothing } else { OwnProgress::Partial };
+                Ok(OwnEffect { nodes: hit, result: shortened(&result), progress })
             }
             Response::Error { error } => Err(self.fail(name, &error)),
         }

@@ -110,7 +110,8 @@ fn intent(
     })
 }
 
-/// Returns the families that default runs like this one draw their faults from.
+/// Returns the families that default runs like this one draw their faults from, and the user's own
+/// kinds in them.
 fn default_families(config: &TestConfig, description: &Description) -> Vec<String> {
     let is_possible = |family: &&Family| {
         let needs_peers =
@@ -122,12 +123,14 @@ fn default_families(config: &TestConfig, description: &Description) -> Vec<Strin
             UNIVERSAL_FAMILIES.contains(family) || description.faults.contains(family);
         is_tolerated && config.capabilities().starts_nodes
     };
-    Family::ALL.iter().filter(is_drawn).filter(is_possible).map(Family::to_string).collect()
+    let ours = Family::ALL.iter().filter(is_drawn).filter(is_possible).map(Family::to_string);
+    let own = config.own_default_kinds().filter(|_| config.capabilities().starts_nodes);
+    ours.chain(own.map(str::to_owned)).collect()
 }
 
 /// Returns an entry for each listed fault or each kind of the plan, and one for each family that
 /// `--require-effect` names. `of_trials` are the faults that trials have added to the plan.
-fn requested_faults(
+pub(crate) fn requested_faults(
     config: &TestConfig,
     plan: &Plan,
     of_trials: &[(Scheduled, FaultKind)],

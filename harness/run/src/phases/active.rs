@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context, Result};
 use labrys_checker::Checker as _;
 use labrys_checker::invariants::NO_CRASHES;
-use labrys_checker::observer::Observation;
+use labrys_checker::observer::{Observation, Reach};
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{InboundCut, NO_WORKLOAD, TestConfig, interrupt, milliseconds};
@@ -27,7 +27,8 @@ use crate::control::{Control, ControlSocket, OwnFaults};
 use crate::deployment::Deployment;
 use crate::faults::{
     Action, FaultDriver, OutageBudget, PlannedFaults, RunningTrials, SkippedFaults, TrialLog,
-    TrialsOnCluster, announce_for, kept_faults, start_nemesis, step_of,
+    TrialsOnCluster, announce_for, implied_faults, kept_faults, requested_faults, start_nemesis,
+    step_of,
 };
 use crate::interpreter::{
     Components, EventSink, Interpreter, InterpreterConfig, NemesisDriver, NoNemesis, Stop,
@@ -305,6 +306,26 @@ impl<'a> ActiveRun<'a> {
         if self.trial_log.is_empty() { Ok(()) } else { self.record_plan() }
     }
 
+    /// Records the faults that must have tested something, and where the nodes have written. Call
+    /// it when all faults have ended, while the disks are mounted.
+    pub fn record_implied_faults(&self) -> Result<()> {
+        let Test { config, plan, cluster, .. } = self.test;
+        let Some(driver) = &self.faults else { return Ok(()) };
+        let implied = implied_faults(
+            config,
+            &cluster.system.description.faults,
+            &requested_faults(config, plan, &self.trial_log.faults())?,
+            &driver.ended(),
+        );
+        if implied.iter().any(|kind| matches!(kind.reach, Some(Reach::Disk | Reach::Data))) {
+            // A test may store a single value, but a workload stores many.
+            let is_busy = config.workload != NO_WORKLOAD && !config.has_own_test();
+            let written = tokio::task::block_in_place(|| cluster.written_places(is_busy))?;
+            written.into_iter().try_for_each(|wrote| self.record(wrote))?;
+        }
+        implied.into_iter().try_for_each(|kind| self.record(Observation::ImpliedFaults(kind)))
+    }
+
     pub fn record_skipped_faults(&self) -> Result<()> {
         self.skipped_faults
             .faults()
@@ -519,6 +540,13 @@ impl<'a> ActiveRun<'a> {
     pub async fn close(&mut self) -> Result<()> {
         for observation in self.test.cluster.closing_observations().await? {
             self.record(observation)?;
+        }
+        let history = || {
+            self.recorder.flush();
+            self.test.directory.read_history()
+        };
+        if let Some(doubt) = self.test.cluster.doubt_of_data_files(history)? {
+            self.record(doubt)?;
         }
         record_what_was_not_simulated(&self.recorder)?;
         self.end_history()

@@ -386,6 +386,7 @@ async fn record(
 
     test.enter(Phase::TearingDown);
     warnings.extend(active.stop_observing().await?);
+    active.record_implied_faults()?;
     if let Some(doubt) = cluster.doubt_of_power_cuts(&possible_faults(config, plan)?) {
         active.record(doubt)?;
     }

@@ -499,8 +499,8 @@ impl<'a> Swarm<'a> {
         if kinds.is_empty() { vec!["none".to_owned()] } else { kinds }
     }
 
-    /// Returns the user's own faults that belong in default runs, as far as this testbed and this
-    /// machine have what they need, and the commands of the description.
+    /// Returns the user's own faults and commands that belong in default runs, as far as this
+    /// testbed and this machine have what they need.
     fn own_kinds(&self) -> Vec<String> {
         let is_possible = |name: &String| {
             // A malformed name is reported with the configuration.
@@ -513,10 +513,8 @@ impl<'a> Swarm<'a> {
         let faults = self.given.own_faults.iter().flat_map(|faults| &faults.0);
         let faults = faults
             .filter(|(_, fault)| fault.by_default && fault.needs.iter().flatten().all(is_possible));
-        faults
-            .map(|(name, _)| name.clone())
-            .chain(self.description.own_commands().0.into_keys())
-            .collect()
+        let commands = self.given.commands.iter().flat_map(|commands| commands.default_names());
+        faults.map(|(name, _)| name.as_str()).chain(commands).map(str::to_owned).collect()
     }
 
     /// Picks the kinds that do not depend on the families which the description lists.

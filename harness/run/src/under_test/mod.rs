@@ -25,7 +25,7 @@ pub(crate) use cluster::{CHECK_TIMEOUT, LogScans, python_directory};
 pub use cluster::{
     Cluster, ClusterSignals, CommandDirectory, Executed, Execution, Readiness, Replies,
 };
-pub(crate) use processes::{Excuse, Excused, NodeProcess, Processes};
+pub(crate) use processes::{Excuse, Excused, NodeExit, NodeProcess, Processes};
 pub use states::StateSignal;
 pub use wait::{
     Unhealthy, set_up_and_start, wait_until_ready, wait_until_recovered, wait_until_stable,

@@ -2,10 +2,10 @@
 //!
 //! All methods block, so [`super::Cluster`] calls them on a blocking thread.
 
+mod excuses;
 mod intents;
 mod long_logs;
 
-use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -13,21 +13,19 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
+use labrys_catalog::description::oracles::LogPatterns;
 use labrys_catalog::description::{Exits, RestartPolicy, oracles};
 use labrys_checker::invariants::report_position;
-use labrys_checker::observer::Observation;
+use labrys_checker::observer::{ExitExcuse, Observation};
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
-use labrys_nemesis::{
-    DiskError, MemoryLimitRecord, errors_file, may_have_run_out_of_memory, memory_limits_file,
-    points_file,
-};
-use labrys_simulator::control::{Request, request};
-use labrys_testbed::lifecycle::{self, DaemonExit, lines_of, read_if_present};
+use labrys_nemesis::{DiskError, MemoryLimitRecord, errors_file, memory_limits_file, points_file};
+use labrys_testbed::lifecycle::{lines_of, read_if_present};
 use labrys_testbed::process::wait_for;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
+pub use self::excuses::{MemoryErrors, NodeExit};
 pub use self::intents::{Excuse, Excused, Intents};
 pub(super) use self::long_logs::LongLogs;
 use super::Unhealthy;
@@ -56,6 +54,9 @@ pub struct Processes {
     pub nodes: Vec<NodeProcess>,
     /// The meaning of their exit codes.
     pub exits: Exits,
+    /// The meaning of the lines in their logs.
+    pub logs: LogPatterns,
+    pub memory_errors: MemoryErrors,
     /// When the cluster first became ready.
     pub set_up_at: OnceLock<SystemTime>,
     /// When the harness began to stop the nodes.
@@ -135,13 +136,6 @@ fn external_signal_cause(number: i32) -> Option<&'static str> {
     })
 }
 
-/// Returns whether an exit may be due to a memory limit: an OOM kill, or an abort after a failed
-/// allocation.
-fn may_be_out_of_memory(exit: &DaemonExit) -> bool {
-    use nix::sys::signal::Signal::{SIGABRT, SIGKILL};
-    !exit.expected && [SIGABRT, SIGKILL].iter().any(|signal| exit.killed_by == Some(*signal as i32))
-}
-
 impl Processes {
     /// Starts the daemon, unless the node is absent.
     pub fn start(&self, node: usize) -> Result<()> {
@@ -181,7 +175,9 @@ impl Processes {
     /// Waits for the daemon's parent to reap it and log the exit.
     fn wait_for_exit_record(&self, node: usize, daemon: ProcessIdentity) -> Result<()> {
         let is_recorded = || {
-            anyhow::Ok(self.exits(node)?.iter().any(|exit| exit.process == daemon).then_some(()))
+            anyhow::Ok(
+                self.exits(node)?.iter().any(|exit| exit.daemon.process == daemon).then_some(()),
+            )
         };
         match wait_for(SIGNAL_TIMEOUT, is_recorded)? {
             Some(()) => Ok(()),
@@ -195,8 +191,8 @@ impl Processes {
 
     /// Returns why the environment is to blame for an exit. Returns `None` if the exit was expected
     /// or is the system's fault.
-    pub fn environment_cause(&self, exit: &DaemonExit) -> Option<&str> {
-        match (exit.expected, exit.exit_code, exit.killed_by) {
+    pub fn environment_cause(&self, exit: &NodeExit) -> Option<&str> {
+        match (exit.excuse.is_some(), exit.daemon.exit_code, exit.daemon.killed_by) {
             (true, ..) => None,
             (false, Some(code), _) => self.exits.environment_cause(code),
             (false, None, Some(signal)) => external_signal_cause(signal),
@@ -204,80 +200,6 @@ impl Processes {
                 Some("its exit was not observed: the agent that started it had exited")
             }
         }
-    }
-
-    pub fn exits(&self, node: usize) -> Result<Vec<DaemonExit>> {
-        let NodeProcess { host, directory, .. } = &self.nodes[node];
-        let mut exits = lifecycle::exits(host.as_ref(), directory)?;
-        for exit in &mut exits {
-            let Range { start, end } = exit.log_range;
-            exit.log_range = self.position_in_log(node, start)?..self.position_in_log(node, end)?;
-            exit.expected = exit.expected || self.ended_on_command(node, exit)?;
-        }
-        self.excuse_while_others_are_down(node, &mut exits);
-        self.apply_excuses(node, &mut exits);
-        let is_unexplained_kill =
-            |exit: &DaemonExit| !exit.expected && exit.killed_by == Some(nix::libc::SIGKILL);
-        if exits.iter().any(is_unexplained_kill) {
-            let killed = self.processes_hit_by_disk(node, true)?;
-            for exit in &mut exits {
-                let pid = exit.process.pid;
-                exit.expected |= is_unexplained_kill(exit)
-                    && (killed.contains(&pid) || request(&Request::KilledByTrap(pid)).is_ok());
-            }
-        }
-        if exits.iter().any(|exit| self.may_be_disk_exit(exit)) {
-            let hit_by_disk = self.processes_hit_by_disk(node, false)?;
-            let ended = exits.iter().map(|exit| exit.process);
-            let daemons: BTreeSet<i32> =
-                ended.chain(host.daemon()?).map(|daemon| daemon.pid).collect();
-            // A disk error in one of the daemon's children counts as the daemon's own.
-            let has_child_with_disk_error = hit_by_disk.iter().any(|pid| !daemons.contains(pid));
-            for exit in &mut exits {
-                let has_disk_error =
-                    has_child_with_disk_error || hit_by_disk.contains(&exit.process.pid);
-                exit.expected |= self.may_be_disk_exit(exit) && has_disk_error;
-            }
-        }
-        if exits.iter().any(may_be_out_of_memory) {
-            let limits = self.memory_limited_processes(node)?;
-            for exit in &mut exits {
-                exit.expected |= may_be_out_of_memory(exit)
-                    && may_have_run_out_of_memory(
-                        &limits,
-                        host.as_ref(),
-                        exit.process,
-                        Some(exit.unix_ms),
-                    );
-            }
-        }
-        Ok(exits)
-    }
-
-    /// Returns whether the description allows this exit after a failpoint, after SIGTERM, or after
-    /// the node's removal from the cluster.
-    fn ended_on_command(&self, node: usize, exit: &DaemonExit) -> Result<bool> {
-        if let (Some(0), Some(text)) = (exit.exit_code, &self.exits.removed)
-            && String::from_utf8_lossy(exit.own_part(&self.log(node)?)).contains(text)
-        {
-            return Ok(true);
-        }
-        let is_allowed_after_sigterm =
-            |code: i32| self.exits.asked.as_ref().is_none_or(|codes| codes.contains(&code));
-        Ok(exit.exit_code.is_some_and(|code| {
-            let was_asked = exit.got_sigterm && is_allowed_after_sigterm(code);
-            was_asked || self.exits.ordered.contains(&code)
-        }))
-    }
-
-    fn may_be_disk_exit(&self, exit: &DaemonExit) -> bool {
-        !exit.expected && self.matches_disk_exit(exit)
-    }
-
-    /// Returns whether the description allows this exit after a disk error. If it lists no exit
-    /// codes for disk errors, any exit is allowed, including death by a signal.
-    fn matches_disk_exit(&self, exit: &DaemonExit) -> bool {
-        exit.exit_code.map_or(self.exits.disk.is_none(), |code| self.exits.allows_disk_exit(code))
     }
 
     /// Returns the log of the I/O points that the node has reached, oldest first. Empty if the log
@@ -291,15 +213,9 @@ impl Processes {
         String::from_utf8_lossy(&list.unwrap_or_default()).lines().map(str::to_owned).collect()
     }
 
-    /// If `is_killed` is true, returns the processes that a disk fault killed. Otherwise returns
-    /// those that received injected errors or corrupt data.
-    pub(super) fn processes_hit_by_disk(
-        &self,
-        node: usize,
-        is_killed: bool,
-    ) -> Result<BTreeSet<i32>> {
-        let errors = self.disk_errors(node)?.into_iter();
-        Ok(errors.filter(|error| error.is_killed == is_killed).map(|error| error.pid).collect())
+    /// Returns whether a process of the node has received injected errors or corrupt data.
+    pub(super) fn had_disk_errors(&self, node: usize) -> Result<bool> {
+        Ok(self.disk_errors(node)?.iter().any(|error| !error.is_killed))
     }
 
     /// Returns a record of each process that a disk fault has hit on this node.
@@ -323,13 +239,17 @@ impl Processes {
             let Some(daemon) = self.nodes[node].host.daemon()? else { continue };
             let exits = self.exits(node)?;
             let limited = self.memory_limited_processes(node)?;
-            let Some(exit) = exits.iter().find(|exit| exit.process == daemon && exit.expected)
-            else {
+            let Some(position) = exits.iter().position(|exit| exit.daemon.process == daemon) else {
+                continue;
+            };
+            let NodeExit { daemon: exit, excuse: Some(excuse) } = &exits[position] else {
                 continue;
             };
             let was_limited = limited.iter().any(|line| line.process == daemon);
-            let was_asked =
-                self.is_last_exit_excused(node, &exits) || self.ended_on_command(node, exit)?;
+            // Labrys may also have signalled it, so its excuse does not tell.
+            let was_asked = self.permitted(node, position, exit).is_some()
+                || self.has_obeyed_sigterm(exit)
+                || matches!(excuse, ExitExcuse::Failpoint | ExitExcuse::Removed);
             if was_limited || was_asked || self.matches_disk_exit(exit) {
                 self.start(node)?;
             }
@@ -369,14 +289,14 @@ impl Processes {
 
     /// Returns the byte ranges of the node's log that were written by daemons that crashed.
     pub fn logs_of_crashes(&self, node: usize) -> Result<Vec<Range<u64>>> {
-        Ok(self.crashes(node)?.into_iter().map(|exit| exit.log_range).collect())
+        Ok(self.crashes(node)?.into_iter().map(|exit| exit.daemon.log_range).collect())
     }
 
     /// Returns the exits with a nonzero code or by a signal other than SIGKILL and SIGTERM, even if
     /// a fault made them expected.
-    pub fn crashes(&self, node: usize) -> Result<Vec<DaemonExit>> {
+    pub fn crashes(&self, node: usize) -> Result<Vec<NodeExit>> {
         use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
-        let is_crash = |exit: &DaemonExit| {
+        let is_crash = |NodeExit { daemon: exit, .. }: &NodeExit| {
             exit.exit_code.is_some_and(|code| code != 0)
                 || exit
                     .killed_by
@@ -392,14 +312,14 @@ impl Processes {
         let spec = self.spec(node);
         let Some(daemon) = host.daemon()? else { return Ok(()) };
         let exits = self.exits(node)?;
-        let Some(exit) = exits.iter().find(|exit| exit.process == daemon && !exit.expected) else {
-            return Ok(());
-        };
-        if self.set_up_at.get().is_some() && self.nodes[node].restart.covers(exit) {
+        let is_its_crash =
+            |exit: &&NodeExit| exit.daemon.process == daemon && exit.excuse.is_none();
+        let Some(exit) = exits.iter().find(is_its_crash) else { return Ok(()) };
+        if self.set_up_at.get().is_some() && self.nodes[node].restart.covers(&exit.daemon) {
             return Ok(());
         }
         let name = host.name();
-        let status = exit.status();
+        let status = exit.daemon.status();
         let environment =
             self.environment_cause(exit).map(|why| format!(": {why}")).unwrap_or_default();
         let command = [&[spec.program.display().to_string()][..], &spec.args].concat().join(" ");
@@ -453,6 +373,7 @@ impl Processes {
 #[cfg(test)]
 mod tests {
     use labrys_testbed::LocalHost;
+    use labrys_testbed::lifecycle::{self, DaemonExit};
 
     use super::*;
 
@@ -461,6 +382,8 @@ mod tests {
         Processes {
             nodes,
             exits,
+            logs: LogPatterns::default(),
+            memory_errors: MemoryErrors::default(),
             set_up_at: OnceLock::new(),
             torn_down_at: OnceLock::new(),
             intents: Intents::default(),
@@ -474,17 +397,17 @@ mod tests {
         let processes = processes(Vec::new(), exits);
         let fault = |expected, exit_code, killed_by| {
             let process = ProcessIdentity { pid: 1, start_ticks: 1 };
-            processes
-                .environment_cause(&DaemonExit {
-                    process,
-                    exit_code,
-                    killed_by,
-                    expected,
-                    got_sigterm: false,
-                    unix_ms: 0,
-                    log_range: 0..0,
-                })
-                .is_some()
+            let daemon = DaemonExit {
+                process,
+                exit_code,
+                killed_by,
+                expected,
+                got_sigterm: false,
+                unix_ms: 0,
+                log_range: 0..0,
+            };
+            let excuse = expected.then_some(ExitExcuse::Signalled);
+            processes.environment_cause(&NodeExit { daemon, excuse }).is_some()
         };
         for from_outside in [1, 2, 3, 9, 15, 24, 25] {
             assert!(fault(false, None, Some(from_outside)), "{from_outside}");
@@ -576,10 +499,59 @@ mod tests {
             std::fs::write(root.path().join(lifecycle::LIFECYCLE), format!("{start}\n{exit}\n"))
                 .expect("written");
             std::fs::write(root.path().join("log"), log).expect("written");
-            processes.exits(0).expect("recorded")[0].expected
+            processes.exits(0).expect("recorded")[0].excuse == Some(ExitExcuse::Removed)
         };
         assert!(is_expected("this member was removed\n", 0));
         assert!(!is_expected("this member was removed\n", 2) && !is_expected("ready\n", 0));
+    }
+
+    #[test]
+    fn a_reason_to_give_up_excuses_no_memory_error_and_a_disk_error_excuses_all() {
+        use ExitExcuse::{Allowed, BrokenFault, ChangedStart, DiskError};
+        let code = |code: i32| format!(r#""exit_code":{code},"killed_by":null"#);
+        let signal = |signal: i32| format!(r#""exit_code":null,"killed_by":{signal}"#);
+        let ends = [
+            (code(1), "no storage", true),
+            (code(2), "panic: no storage", true),
+            (signal(6), "Assertion `ok' failed", true),
+            (code(1), "==7==ERROR: LeakSanitizer: detected memory leaks", true),
+            (signal(11), "", false),
+            (signal(7), "", false),
+            (signal(4), "", false),
+            (code(139), "", false),
+            (code(1), "==7==ERROR: AddressSanitizer: heap-use-after-free", false),
+            (signal(6), "a.c:4:2: runtime error: signed integer overflow", false),
+            (code(2), "panic: nil\n[signal SIGSEGV: segmentation violation code=0x1]", false),
+            (signal(6), "#  SIGSEGV (0xb) at pc=0x7f, pid=7", false),
+        ];
+        for (excused, reason) in [
+            (Some(Excused::MayExit), Allowed),
+            (Some(Excused::ChangedStart), ChangedStart),
+            (Some(Excused::BrokenFault), BrokenFault),
+            (None, DiskError),
+        ] {
+            for (status, log, has_given_up) in &ends {
+                let root = tempfile::tempdir().expect("a directory");
+                let write = |name: &str, text: &str| {
+                    std::fs::write(root.path().join(name), text).expect("written");
+                };
+                let mut processes = one_node(root.path(), Exits::default());
+                processes.logs.allowed.push("LeakSanitizer".to_owned());
+                if let Some(excused) = excused {
+                    processes.excuse(0, excused).expect("an excuse");
+                } else {
+                    processes.nodes[0].spec.disk_file = Some(root.path().join("disk.json"));
+                    write("disk.json.errors", r#"{"pid":7,"fault_id":1}"#);
+                }
+                let process = r#""pid":7,"start_ticks":9,"unix_ms":0"#;
+                let start = format!(r#"{{"event":"start",{process}}}"#);
+                let exit = format!(r#"{{"event":"exit",{process},{status}}}"#);
+                write(lifecycle::LIFECYCLE, &format!("{start}\n{exit}\n"));
+                write("log", log);
+                let expected = (*has_given_up || reason == DiskError).then_some(reason);
+                assert_eq!(processes.exits(0).expect("exits")[0].excuse, expected, "{exit} {log}");
+            }
+        }
     }
 
     #[test]
@@ -593,7 +565,7 @@ mod tests {
         std::fs::write(directory.join(lifecycle::LIFECYCLE), killed).expect("written");
         let is_expected = |lines: &[&str]| {
             std::fs::write(memory_limits_file(directory), lines.join("\n")).expect("written");
-            processes.exits(0).expect("noted")[0].expected
+            processes.exits(0).expect("noted")[0].excuse == Some(ExitExcuse::MemoryLimit)
         };
         let begun = r#"{"pid":7,"start_ticks":9}"#;
         let until = |ms: u64| format!(r#"{{"pid":7,"start_ticks":9,"until_unix_ms":{ms}}}"#);

@@ -7,7 +7,7 @@ use anyhow::Result;
 use labrys_catalog::description::RestartPolicy;
 use labrys_testbed::lifecycle::DaemonExit;
 
-use super::{Processes, Readiness};
+use super::{NodeExit, Processes, Readiness};
 
 /// The delay before a restart. A shorter one reduces the outage, but lets a crash loop spin faster.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
@@ -29,21 +29,22 @@ fn time_of(exit: &DaemonExit) -> SystemTime {
 }
 
 impl Processes {
-    /// Marks the first exits during the set-up, and those during the teardown, as expected if the
-    /// node's policy covers them.
-    pub(super) fn excuse_while_others_are_down(&self, node: usize, exits: &mut [DaemonExit]) {
-        for (position, exit) in exits.iter_mut().enumerate() {
-            let is_early = position < EXITS_IN_SETUP
-                && self.set_up_at.get().is_none_or(|at| time_of(exit) < *at);
-            // The time of an exit is rounded down.
-            let is_late = self
-                .torn_down_at
-                .get()
-                .is_some_and(|at| time_of(exit) + Duration::from_millis(1) >= *at);
-            exit.expected |= self.nodes[node].restart.covers(exit)
-                && exit.exit_code.is_some()
-                && (is_early || is_late);
-        }
+    /// Returns whether the exit at `position` among those of a node is one of the first during the
+    /// set-up, or during the teardown, and the node's policy covers it.
+    pub(super) fn lacked_other_nodes(
+        &self,
+        node: usize,
+        position: usize,
+        exit: &DaemonExit,
+    ) -> bool {
+        let is_early =
+            position < EXITS_IN_SETUP && self.set_up_at.get().is_none_or(|at| time_of(exit) < *at);
+        // The time of an exit is rounded down.
+        let is_late = self
+            .torn_down_at
+            .get()
+            .is_some_and(|at| time_of(exit) + Duration::from_millis(1) >= *at);
+        self.nodes[node].restart.covers(exit) && exit.exit_code.is_some() && (is_early || is_late)
     }
 
     /// Returns the longest time for which a restarted node must still be watched for a crash loop,
@@ -64,9 +65,9 @@ impl Processes {
         {
             let mut watch_time = MIN_WATCH_TIME;
             let mut exited_at = None;
-            for exit in self.exits(node)? {
+            for NodeExit { daemon: exit, excuse } in self.exits(node)? {
                 let began = exited_at.or(self.set_up_at.get().copied());
-                if !exit.expected
+                if excuse.is_none()
                     && let Some(age) = began.and_then(|at| time_of(&exit).duration_since(at).ok())
                 {
                     watch_time = watch_time.max(longest.min(age + STABLE_TIME));
@@ -86,9 +87,13 @@ impl Processes {
         if process.restart == RestartPolicy::No || !self.is_present(node) {
             return Ok(Ok(()));
         }
-        let is_own =
-            |exit: &DaemonExit| process.restart.covers(exit) && (!exit.expected || !is_set_up);
-        let Some(exit) = self.exits(node)?.into_iter().rfind(is_own) else { return Ok(Ok(())) };
+        let is_own = |exit: &NodeExit| {
+            process.restart.covers(&exit.daemon) && (exit.excuse.is_none() || !is_set_up)
+        };
+        let Some(NodeExit { daemon: exit, .. }) = self.exits(node)?.into_iter().rfind(is_own)
+        else {
+            return Ok(Ok(()));
+        };
         let age = time_of(&exit).elapsed().unwrap_or(STABLE_TIME);
         let is_down = process.host.daemon()? == Some(exit.process);
         // The nemesis may start it at the same moment.

@@ -23,7 +23,7 @@ use super::offset::{ClockOffset, Uptime};
 use super::processes::last_lines;
 use super::roles::{Roles, Sample};
 use super::states::{self, StateTracker, TrackedState};
-use super::{ClusterSignals, Processes};
+use super::{ClusterSignals, NodeExit, Processes};
 
 /// How often each node is polled. A shorter interval sees leaders and exits sooner, but adds load
 /// to the nodes.
@@ -471,25 +471,32 @@ pub(super) fn exits_with_log(
     node: usize,
 ) -> Result<Vec<(ProcessIdentity, Observation)>> {
     let exits = processes.exits(node)?;
-    let is_any_unexpected = exits.iter().any(|exit| !exit.expected);
+    let is_any_unexpected = exits.iter().any(|exit| exit.excuse.is_none());
     let log = if is_any_unexpected { processes.log(node)? } else { Vec::new() };
     let name = processes.nodes[node].host.name();
     let log_file =
         processes.nodes[node].spec.log_file.file_name().unwrap_or_default().to_string_lossy();
-    let observation = |exit: &labrys_testbed::lifecycle::DaemonExit| Observation::Exit {
-        node: name.to_owned(),
-        status: match (exit.exit_code, exit.killed_by) {
-            (Some(code), _) => ExitStatus::Code(code),
-            (None, Some(signal)) => ExitStatus::Signal(signal),
-            (None, None) => ExitStatus::Other(exit.status()),
-        },
-        expected: exit.expected,
-        is_restarted: !exit.expected && processes.nodes[node].restart.covers(exit),
-        environment: processes.environment_cause(exit).map(str::to_owned),
-        log: if exit.expected { Vec::new() } else { last_lines(exit.own_part(&log)) },
-        log_file: (!exit.expected).then(|| format!("nodes/{name}/{log_file}")),
+    let observation = |judged: &NodeExit| {
+        let NodeExit { daemon: exit, excuse } = judged;
+        let expected = excuse.is_some();
+        let has_policy = !expected && processes.nodes[node].restart.covers(exit);
+        let seen = Observation::Exit {
+            node: name.to_owned(),
+            status: match (exit.exit_code, exit.killed_by) {
+                (Some(code), _) => ExitStatus::Code(code),
+                (None, Some(signal)) => ExitStatus::Signal(signal),
+                (None, None) => ExitStatus::Other(exit.status()),
+            },
+            expected,
+            excuse: *excuse,
+            is_restarted: has_policy && !processes.has_memory_error(node, exit)?,
+            environment: processes.environment_cause(judged).map(str::to_owned),
+            log: if expected { Vec::new() } else { last_lines(exit.own_part(&log)) },
+            log_file: (!expected).then(|| format!("nodes/{name}/{log_file}")),
+        };
+        Ok((exit.process, seen))
     };
-    Ok(exits.iter().map(|exit| (exit.process, observation(exit))).collect())
+    exits.iter().map(observation).collect()
 }
 
 #[cfg(test)]

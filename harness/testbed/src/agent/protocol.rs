@@ -124,6 +124,7 @@ pub enum HostWork {
     // The files below a directory, relative to it, with their sizes in bytes.
     ListFiles { path: PathBuf },
     TextFiles(labrys_host::FileSearch),
+    SurveyData(labrys_host::DataSurvey),
 }
 
 impl HostWork {

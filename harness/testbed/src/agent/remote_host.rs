@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use labrys_host::{
-    DaemonSpec, FileSearch, Host, HostError, ProcessIdentity, ProcessState, Signal, TextFile,
+    DaemonSpec, DataSurvey, FileSearch, Host, HostError, ProcessIdentity, ProcessState, Signal,
+    SurveyedData, TextFile,
 };
 use serde::de::DeserializeOwned;
 
@@ -159,6 +160,10 @@ impl Host for AgentConnection {
 
     fn text_files(&self, search: &FileSearch) -> Result<BTreeMap<PathBuf, TextFile>, HostError> {
         self.call_host("search for text files", HostWork::TextFiles(search.clone()))
+    }
+
+    fn survey_data(&self, survey: &DataSurvey) -> Result<SurveyedData, HostError> {
+        self.call_host("survey the data directory", HostWork::SurveyData(survey.clone()))
     }
 
     fn write_file(&self, path: &Path, content: &[u8]) -> Result<(), HostError> {

@@ -225,6 +225,10 @@ impl Host for LocalHost {
         self.is_served_by_stranger(port)
     }
 
+    fn listeners(&self, port: u16) -> Vec<i32> {
+        sockets::servers(self, port)
+    }
+
     fn serving_processes(&self, port: u16) -> Vec<i32> {
         let mut pids = self.daemon_processes();
         if self.is_in_container() {

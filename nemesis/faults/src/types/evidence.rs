@@ -98,6 +98,9 @@ pub enum Effect {
     /// The change of the clock could not be observed. Either the process is dead or stopped, so
     /// that the change is still pending, or the machine was too busy to measure a small drift.
     ClockUnread,
+    /// The process that Labrys started has the changed clock, but the server that it has forked
+    /// reads the true time.
+    ClockBypassed,
     /// The clock runs at the normal rate again. Its offset remains.
     ClockRight { offset_us: i64 },
     /// An overlapping fault still determines the clock's rate.
@@ -232,6 +235,10 @@ impl Observation {
             Effect::DiskNeverWritten => format!(
                 "{node} wrote almost nothing to its disk: keep its files in {{data}}, or cut the \
                  power later"
+            ),
+            Effect::ClockBypassed => format!(
+                "the server of {node} keeps the true time, because libfaketime reaches only what \
+                 has started it: test its clock with `labrys sim`"
             ),
             Effect::RulesDisturbed => format!("another program changed the firewall of {node}"),
             Effect::CutCrossed { from } => {

@@ -7,6 +7,10 @@ pub(super) trait DaemonClock {
     /// Returns whether a running process reads this clock. Fails if the daemon is alive but does
     /// not use this clock.
     fn is_read(&self) -> Result<bool, StepError>;
+    /// Returns whether the daemon has left the work to processes that do not read this clock.
+    fn is_bypassed(&self) -> Result<bool, StepError> {
+        Ok(false)
+    }
     /// Sets the rate, and adds or removes this fault's jump.
     fn set(&self, rate_permille: u64, jump_ms: Option<i64>) -> StepResult;
     /// Verifies that the clock is configured with this rate and without this fault's jump.

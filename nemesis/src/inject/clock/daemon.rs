@@ -43,6 +43,10 @@ impl Injector for Clock {
             None => clock.watch(expected)?,
         };
         let is_read = clock.is_read()?;
+        if clock.is_bypassed()? {
+            node.record(Effect::ClockBypassed);
+            return Ok(());
+        }
         let watched = if is_read { watched } else { None };
         let Some(Measurement { from_ns, to_ns, within_ns }) = watched else {
             node.record(Effect::ClockUnread);
@@ -69,6 +73,11 @@ impl Injector for Clock {
         let clock = clock_of(node)?;
         let expected = rate_permille(node, None);
         clock.check(expected)?;
+        // The node may have started during the fault.
+        if clock.is_bypassed()? {
+            node.record_once(Effect::ClockBypassed);
+            return Ok(());
+        }
         if let Some(Measurement { to_ns, .. }) = clock.watch(expected)? {
             let offset_us = to_ns / 1_000;
             node.record(match expected {

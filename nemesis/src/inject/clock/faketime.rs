@@ -9,7 +9,7 @@
 //! Like a machine's clock, the fake clock outlives the process: a restarted daemon sees the earlier
 //! jumps.
 
-use labrys_host::{FakeTime, Libfaketime, ProcessState, is_go};
+use labrys_host::{FakeTime, Libfaketime, ProcessState, bypass_reason, is_go};
 
 use super::control::{DaemonClock, Measurement};
 use super::rate::{NORMAL_PERMILLE, change};
@@ -81,6 +81,21 @@ impl DaemonClock for Clock<'_> {
                 .into());
         }
         Ok(is_read)
+    }
+
+    fn is_bypassed(&self) -> Result<bool, StepError> {
+        let Some((daemon, _)) = self.node.live_daemon()? else { return Ok(false) };
+        let others = self.node.host.other_processes(daemon);
+        let mut pids: Vec<i32> = others.iter().map(|process| process.pid).collect();
+        if !pids.iter().any(|pid| self.keeps_true_time(*pid)) {
+            return Ok(false);
+        }
+        // The process with the true time may be only a helper of the server.
+        pids.push(daemon.pid);
+        let port = self.node.daemon()?.port;
+        let mut servers = port.map(|port| self.node.host.listeners(port)).unwrap_or_default();
+        servers.retain(|pid| pids.contains(pid));
+        Ok(servers.iter().all(|pid| self.keeps_true_time(*pid)))
     }
 
     fn set(&self, rate_permille: u64, jump_ms: Option<i64>) -> StepResult {
@@ -156,6 +171,20 @@ impl DaemonClock for Clock<'_> {
 }
 
 impl Clock<'_> {
+    /// Returns whether a process is certain not to read the fake clock. One that has gone is not.
+    fn keeps_true_time(&self, pid: i32) -> bool {
+        let host = self.node.host;
+        let head = host.read_part(format!("/proc/{pid}/exe").as_ref(), 0, 4096);
+        if head.is_ok_and(|head| bypass_reason(&head).is_some()) {
+            return true;
+        }
+        let Ok(maps) = host.read_file(format!("/proc/{pid}/maps").as_ref()) else { return false };
+        let maps = String::from_utf8_lossy(&maps);
+        // The loader maps what is preloaded before libc, so a process that is starting has neither.
+        let has_libc = ["/libc.so", "/libc-"].iter().any(|name| maps.contains(name));
+        has_libc && !maps.contains(&*self.libfaketime.library.to_string_lossy())
+    }
+
     /// Reads the current setting. Without a file, the clock is unmodified.
     fn setting(&self) -> Result<FakeTime, StepError> {
         let file = &self.libfaketime.file;

@@ -24,7 +24,11 @@ impl Active {
         end: Result<Option<&FaultReport>, String>,
     ) -> FaultEvent {
         let report = end.as_ref().ok().copied().flatten();
-        let event = describe(self.injected.id, action, &self.shown(), report);
+        let mut event = describe(self.injected.id, action, &self.shown(), report);
+        if self.is_partial {
+            // The history has its steps as faults of their own, each with its effect.
+            event.details.took_effect = Some(false);
+        }
         FaultEvent { error: end.err(), ..self.introduced(event) }
     }
 }

@@ -37,6 +37,7 @@ use labrys_workloads::generator::Threads;
 use self::connection::Connection;
 pub use self::events::describe;
 use super::due::DueTimes;
+use super::implied::Ended;
 use super::io_points::IoPoints;
 use super::link::EXIT_TIMEOUT;
 use super::triggers::Happened;
@@ -79,7 +80,17 @@ pub(crate) struct OwnEffect {
     pub nodes: Vec<String>,
     /// Completes a sentence that begins with its name.
     pub result: String,
-    pub took_effect: bool,
+    pub progress: OwnProgress,
+}
+
+/// How far one turn of a user's fault has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OwnProgress {
+    /// It has declined, or has given up before its first step.
+    Nothing,
+    /// It has given up after some steps. A replay needs those, but the fault has not been tested.
+    Partial,
+    Complete,
 }
 
 /// What a [`FaultDriver`] works with.
@@ -106,6 +117,10 @@ struct Active {
     within: Option<u64>,
     /// The nodes that a user's fault has hit, which need not be its targets.
     hit: Option<Nodes>,
+    /// Whether it is a user's fault that has given up after some steps.
+    is_partial: bool,
+    /// Whether a program has asked for it.
+    is_named: bool,
 }
 
 struct State {
@@ -113,6 +128,7 @@ struct State {
     resolver: Resolver,
     planned: BTreeMap<u64, Scheduled>,
     active: BTreeMap<u64, Active>,
+    ended: BTreeMap<u64, Ended>,
     /// The id of the last fault, planned or not.
     last_id: u64,
     happened: Happened,
@@ -158,6 +174,7 @@ impl FaultDriver {
             writer: ScheduleWriter::open(parts.schedule_file)?,
             resolver: Resolver::new(parts.seed),
             active: BTreeMap::new(),
+            ended: BTreeMap::new(),
             last_id: planned.keys().last().map_or(0, |id| *id),
             planned,
             happened: Happened::default(),
@@ -198,6 +215,11 @@ impl FaultDriver {
             let _ = self.end(id);
         }
         Ok((id, resolved, outcome?))
+    }
+
+    /// Notes that a program has asked for an active fault, so that it must test something.
+    pub(crate) fn require(&self, id: u64) {
+        lock(&self.0.state).active.entry(id).and_modify(|active| active.is_named = true);
     }
 
     /// Adds a fault to the plan, and returns it with its id.
@@ -294,7 +316,9 @@ impl FaultDriver {
             evidence: Default::default(),
             errors: Vec::new(),
         };
-        lock(&self.0.state).active.insert(id, Active { injected, within, hit: None });
+        lock(&self.0.state)
+            .active
+            .insert(id, Active { injected, within, hit: None, is_partial: false, is_named: false });
     }
 
     fn resolved(&self, id: u64) -> Option<Fault<Nodes>> {
@@ -347,6 +371,11 @@ impl FaultDriver {
         let state = lock(&self.0.state);
         let faults = state.active.values().map(|active| &active.injected.resolved);
         faults.filter(|fault| is_wanted(fault)).flat_map(Fault::nodes).map(str::to_owned).collect()
+    }
+
+    /// Returns the faults that have ended, by id.
+    pub(crate) fn ended(&self) -> BTreeMap<u64, Ended> {
+        lock(&self.0.state).ended.clone()
     }
 
     /// Returns which planned faults have been applied and undone.

@@ -10,7 +10,8 @@ use labrys_host::NodeCommandName;
 use labrys_nemesis::ClientError;
 use labrys_testbed::process::lock;
 
-use super::{Active, FaultDriver, OwnEffect, UserFaults};
+use super::{Active, FaultDriver, OwnEffect, OwnProgress, UserFaults};
+use crate::faults::implied::{Ended, reach};
 
 impl FaultDriver {
     /// Records `invocation`, takes its step, and records the result. Returns that event and the
@@ -78,10 +79,13 @@ impl FaultDriver {
         let id = active.injected.id;
         let resolved = &active.injected.resolved;
         if let Fault::Own { name, seed, target } = resolved {
-            let OwnEffect { nodes, result, took_effect } =
+            let OwnEffect { nodes, result, progress } =
                 self.user_faults()?.begin(self, id, name, *seed, target)?;
-            lock(&self.0.state).active.entry(id).and_modify(|active| active.hit = Some(nodes));
-            return Ok(report_of(id, name, result, took_effect));
+            lock(&self.0.state).active.entry(id).and_modify(|active| {
+                active.hit = Some(nodes);
+                active.is_partial = progress == OwnProgress::Partial;
+            });
+            return Ok(report_of(id, name, result, progress != OwnProgress::Nothing));
         }
         if let Some(nodes) = nodes_of_command(resolved) {
             self.user_faults()?.begin_command(self, id, nodes)?;
@@ -164,7 +168,9 @@ impl FaultDriver {
         end: Result<Option<&FaultReport>, String>,
     ) -> Result<()> {
         let mut state = lock(&self.0.state);
-        let Some(Active { mut injected, .. }) = state.active.remove(&id) else { return Ok(()) };
+        let Some(Active { mut injected, within, is_named, .. }) = state.active.remove(&id) else {
+            return Ok(());
+        };
         injected.due_ms = self.0.due_times.of(id);
         match end {
             Ok(report) => {
@@ -182,6 +188,8 @@ impl FaultDriver {
             points.record(&injected);
         }
         state.writer.append(&injected)?;
+        let reach = reach(&injected.resolved, &injected.evidence);
+        state.ended.insert(id, Ended { fault: injected.resolved, within, is_named, reach });
         Ok(())
     }
 }

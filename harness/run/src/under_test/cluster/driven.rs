@@ -98,16 +98,16 @@ impl Cluster {
         self.processes.excuse(node, excused)
     }
 
-    /// Stops expecting them. Returns whether the node's last exit was excused.
+    /// Stops expecting them. Returns whether the excuse covers the node's last exit.
     pub(crate) fn end_excuse(&self, excuse: Excuse) -> Result<bool> {
         self.processes.end_excuse(excuse)
     }
 
-    /// Expects every exit from now on.
+    /// Expects exits of all nodes from now on, because a fault of the user's has failed.
     pub(crate) fn excuse_all(&self) {
         for node in 0..self.members.len() {
             // This fails only for a machine that is lost, whose exits nobody sees.
-            let _ = self.excuse(node, Excused::AnyExit);
+            let _ = self.excuse(node, Excused::BrokenFault);
         }
     }
 
@@ -181,6 +181,7 @@ impl Cluster {
         node: Option<usize>,
         within: Duration,
     ) -> Result<String, HostError> {
+        self.note_sent(&words);
         let line = CommandLine { words, ..self.line(node.unwrap_or(0), &[]) };
         if let Some(node) = node {
             return line.output(self.processes.nodes[node].host.as_ref(), within);

@@ -185,7 +185,7 @@ impl Cluster {
                 let circumstances = Circumstances {
                     crashes: processes.logs_of_crashes(node)?,
                     has_disk_faults,
-                    had_disk_errors: !processes.processes_hit_by_disk(node, false)?.is_empty(),
+                    had_disk_errors: processes.had_disk_errors(node)?,
                 };
                 let mut observations = protocol
                     .as_ref()

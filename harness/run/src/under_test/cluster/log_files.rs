@@ -173,9 +173,12 @@ impl Cluster {
             let mut found = Vec::new();
             for file in lock(&files).iter() {
                 let crashed = processes.crashes(file.node).unwrap_or_default();
-                let is_excused =
-                    |daemon: &ProcessIdentity| crashed.iter().any(|exit| exit.process == *daemon);
-                let excused = file.writers.iter().filter(|(daemon, _)| is_excused(daemon));
+                let is_judged = |(daemon, part): &&(ProcessIdentity, Range<u64>)| {
+                    let text = &file.gained[part.start as usize..part.end as usize];
+                    let exit = crashed.iter().find(|exit| exit.daemon.process == *daemon);
+                    exit.is_some_and(|exit| processes.is_judged_with(file.node, exit, text))
+                };
+                let excused = file.writers.iter().filter(is_judged);
                 let mut crashes: Vec<_> = excused.map(|(_, part)| part.clone()).collect();
                 crashes.extend((!has_ended).then_some(0..u64::MAX));
                 let circumstances =

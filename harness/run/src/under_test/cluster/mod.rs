@@ -6,6 +6,7 @@
 mod attached_output;
 mod clients;
 mod commands;
+mod data_files;
 mod driven;
 mod echo;
 mod executions;
@@ -78,6 +79,8 @@ pub struct Cluster {
     step: Mutex<Option<(String, Instant)>>,
     log_files: Arc<Mutex<Vec<log_files::LogFile>>>,
     unlisted_logs: Arc<Mutex<Vec<unlisted_logs::UnlistedLogs>>>,
+    /// The lines that programs have passed to commands, and that a node may thus have stored.
+    sent_lines: Mutex<BTreeSet<String>>,
     attached_output: Mutex<Vec<attached_output::AttachedOutput>>,
     /// How much of each node's output is known to exist.
     log_lengths: Mutex<BTreeMap<usize, u64>>,
@@ -178,6 +181,8 @@ impl Cluster {
             processes: Arc::new(Processes {
                 nodes: places,
                 exits,
+                logs: system.description.logs.clone(),
+                memory_errors: super::processes::MemoryErrors::default(),
                 set_up_at: OnceLock::new(),
                 torn_down_at: OnceLock::new(),
                 intents: super::processes::Intents::default(),
@@ -196,6 +201,7 @@ impl Cluster {
             step: Mutex::default(),
             log_files: Arc::default(),
             unlisted_logs: Arc::default(),
+            sent_lines: Mutex::default(),
             attached_output: Mutex::default(),
             log_lengths: Mutex::default(),
             exits_when_up: Mutex::default(),

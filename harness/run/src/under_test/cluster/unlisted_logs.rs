@@ -2,7 +2,7 @@
 //!
 //! Such a file need not be a log, so a panic in it makes the run unknown, and not invalid. The
 //! files are those in the node's directory and in its image, and those that it has open for
-//! writing.
+//! writing. Those in its data directory have [rules of their own](super::data_files).
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,18 +15,20 @@ use labrys_catalog::description::oracles::{
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_host::{FileSearch, Host};
+use labrys_nemesis::Layout;
 use labrys_testbed::image::writable_layers;
 use labrys_testbed::process::lock;
 use regex::bytes::Regex;
 
 use super::Cluster;
+use super::data_files::DataFiles;
 use crate::under_test::Processes;
 
 /// The name of the check that a finding makes unknown.
 const CHECK: &str = "unlisted-logs";
 
 /// The most bytes that are read of a file at once. Of a longer gain, they are the last ones.
-const MAX_GAIN_BYTES: u64 = 64 << 20;
+pub(super) const MAX_GAIN_BYTES: u64 = 64 << 20;
 
 /// The unlisted files of one node.
 pub(super) struct UnlistedLogs {
@@ -44,6 +46,8 @@ pub(super) struct UnlistedLogs {
     has_started: bool,
     /// The first file with a violation, and that line.
     finding: Option<(PathBuf, String)>,
+    /// `None` for an attached node.
+    pub(super) data: Option<DataFiles>,
 }
 
 /// What is the same for the files of all nodes.
@@ -77,6 +81,37 @@ fn without_source(text: &[u8]) -> Vec<u8> {
     lines.collect::<Vec<_>>().join(&b'\n')
 }
 
+/// Returns what a file has `gained`, without the lines that may be source code.
+pub(super) fn may_be_log_lines(path: &Path, gained: Vec<u8>) -> Vec<u8> {
+    let is_usual =
+        |ending: &std::ffi::OsStr| ["log", "out", "err"].iter().any(|usual| ending == *usual);
+    if path.extension().is_none_or(is_usual) { gained } else { without_source(&gained) }
+}
+
+/// Returns whether the file `name` at `path` is only a copy of one of the description's files, such
+/// as a script. `system` is the directory of those.
+pub(super) fn is_copy(name: &Path, path: &Path, content: &[u8], system: &Path) -> bool {
+    let parts: Vec<_> = name.iter().collect();
+    let mut endings = (0..parts.len()).map(|start| parts[start..].iter().collect::<PathBuf>());
+    endings.any(|ending| {
+        let original = system.join(&ending);
+        ending.is_relative()
+            && original.canonicalize().is_ok_and(|original| original != path)
+            && std::fs::read(original).is_ok_and(|original| original == content)
+    })
+}
+
+/// Returns the doubt that a `line` in a `file` casts. `how` precedes the advice to list the file,
+/// and `more` follows all advice.
+pub(super) fn doubt(node: &str, line: &str, file: &Path, how: &str, more: &str) -> Observation {
+    let reason = format!(
+        "{node} wrote `{line}` to {}. If that file is a log, {how}name it in `logs.files`, and \
+         such a line is a violation. If the line is harmless, match it in `logs.allowed`{more}",
+        file.display()
+    );
+    Observation::check_result(CHECK, Validity::Unknown(UnknownKind::Suspect), &reason)
+}
+
 impl UnlistedLogs {
     /// Skips what is in the node's files before its first start.
     fn skip(&mut self) -> Result<()> {
@@ -85,6 +120,7 @@ impl UnlistedLogs {
             for (path, file) in files {
                 self.searched_bytes.insert(self.name_of(&path).to_owned(), file.bytes);
             }
+            self.data.iter_mut().try_for_each(DataFiles::skip)?;
         }
         Ok(())
     }
@@ -112,13 +148,10 @@ impl UnlistedLogs {
     /// Searches what the files have gained. Call it after each exit of the node, so that the last
     /// words of a crash, which is judged separately, can be told from those of other processes.
     fn search(&mut self, processes: &Processes, rules: &Rules) -> Result<()> {
-        let crashes = processes.crashes(self.node).unwrap_or_default().len();
-        let has_crashed = crashes > std::mem::replace(&mut self.crashes, crashes);
-        let circumstances = Circumstances {
-            crashes: has_crashed.then_some(0..u64::MAX).into_iter().collect(),
-            has_disk_faults: rules.has_disk_faults,
-            had_disk_errors: rules.has_disk_faults,
-        };
+        let crashes = processes.crashes(self.node).unwrap_or_default();
+        let has_crashed = crashes.len() > std::mem::replace(&mut self.crashes, crashes.len());
+        let crash = if has_crashed { crashes.last() } else { None };
+        self.data.iter_mut().try_for_each(|data| data.note_exit(crash))?;
         for (name, (path, bytes)) in self.discover()? {
             let searched = self.searched_bytes.get(&name).copied().unwrap_or(0);
             if bytes == searched || self.finding.is_some() {
@@ -130,13 +163,17 @@ impl UnlistedLogs {
             // The node may have removed it since.
             let Ok(gained) = self.host.read_file_from(&path, from) else { continue };
             self.searched_bytes.insert(name, bytes);
-            let is_surely_no_source = path
-                .extension()
-                .is_none_or(|ending| ["log", "out", "err"].iter().any(|usual| ending == *usual));
-            let lines = if is_surely_no_source { gained.clone() } else { without_source(&gained) };
+            let is_judged =
+                crash.is_some_and(|crash| processes.is_judged_with(self.node, crash, &gained));
+            let circumstances = Circumstances {
+                crashes: is_judged.then_some(0..u64::MAX).into_iter().collect(),
+                has_disk_faults: rules.has_disk_faults,
+                had_disk_errors: rules.has_disk_faults,
+            };
+            let lines = may_be_log_lines(&path, gained.clone());
             let found = rules.patterns.scan(self.host.name(), &lines, &circumstances, |_| 0)?;
             if let Some(Observation::Invariant { what, .. }) = found.into_iter().next()
-                && !self.is_copy(&path, &gained, &rules.system)
+                && !is_copy(self.name_of(&path), &path, &gained, &rules.system)
             {
                 self.finding = Some((path, what));
             }
@@ -148,18 +185,6 @@ impl UnlistedLogs {
     fn name_of<'p>(&self, path: &'p Path) -> &'p Path {
         let Some(directory) = &self.search.began_with else { return path };
         path.strip_prefix(&self.works_in).or(path.strip_prefix(directory)).unwrap_or(path)
-    }
-
-    /// Returns whether the node has only copied one of the description's files, such as a script.
-    fn is_copy(&self, path: &Path, content: &[u8], system: &Path) -> bool {
-        let parts: Vec<_> = self.name_of(path).iter().collect();
-        let mut endings = (0..parts.len()).map(|start| parts[start..].iter().collect::<PathBuf>());
-        endings.any(|ending| {
-            let original = system.join(&ending);
-            ending.is_relative()
-                && original.canonicalize().is_ok_and(|original| original != path)
-                && std::fs::read(original).is_ok_and(|original| original == content)
-        })
     }
 
     fn doubt(&self) -> Option<Observation> {
@@ -175,13 +200,7 @@ impl UnlistedLogs {
         } else {
             ""
         };
-        let reason = format!(
-            "{node} wrote `{line}` to {}. If that file is a log, {how}name it in `logs.files`, \
-             and such a line is a violation. If the line is harmless, match it in \
-             `logs.allowed`{old}",
-            file.display()
-        );
-        Some(Observation::check_result(CHECK, Validity::Unknown(UnknownKind::Suspect), &reason))
+        Some(doubt(node, line, &file, how, old))
     }
 }
 
@@ -190,6 +209,7 @@ impl Cluster {
     pub(super) fn open_unlisted_logs(&self, node: usize, host: &Arc<dyn Host>, listed: &[PathBuf]) {
         let process = &self.processes.nodes[node];
         let mut search = FileSearch { skipped: listed.to_vec(), ..FileSearch::default() };
+        let mut data = None;
         // The directory of an attached node is not on its machine.
         if !self.is_attached {
             let directory = &process.directory;
@@ -202,7 +222,11 @@ impl Cluster {
             // One that is listed may be in both places.
             let relative = listed.iter().filter_map(|path| path.strip_prefix(directory).ok());
             search.skipped.extend(relative.map(|name| process.spec.working_directory().join(name)));
-            let ours = ASSERTION_FILES.into_iter().chain([ASSERTIONS_ARCHIVE, "messages.txt"]);
+            let is_listed = |path: &&PathBuf| **path != process.data_directory;
+            let listed = search.skipped.iter().filter(is_listed).cloned().collect();
+            data = Some(DataFiles::new(process, listed, self.system.description.polled_words()));
+            let ours = [ASSERTIONS_ARCHIVE, "messages.txt", Layout::DATA_COPIES];
+            let ours = ASSERTION_FILES.into_iter().chain(ours);
             search.skipped.extend(ours.map(|name| directory.join(name)));
         }
         lock(&self.unlisted_logs).push(UnlistedLogs {
@@ -214,6 +238,7 @@ impl Cluster {
             crashes: 0,
             has_started: false,
             finding: None,
+            data,
         });
     }
 
@@ -228,7 +253,10 @@ impl Cluster {
         let all = Arc::clone(&self.unlisted_logs);
         self.blocking(move |_| {
             // A machine that does not answer is reported elsewhere.
-            lock(&all).iter_mut().for_each(|logs| drop(logs.discover()));
+            for logs in lock(&all).iter_mut() {
+                let _ = logs.discover();
+                let _ = logs.data.as_mut().map(|data| data.survey(0));
+            }
             Ok(())
         })
         .await
@@ -262,7 +290,11 @@ impl Cluster {
     pub(super) fn close_unlisted_logs(&self) -> Vec<String> {
         let rules = self.rules();
         let search = |logs: &mut UnlistedLogs| {
-            let error = logs.search(&self.processes, &rules).err()?;
+            let searched = logs.search(&self.processes, &rules).and_then(|()| {
+                let mut data = logs.data.iter_mut();
+                data.try_for_each(|data| data.search(&self.processes, logs.node, &rules.system))
+            });
+            let error = searched.err()?;
             Some(format!("searching the files of {}: {error:#}", logs.host.name()))
         };
         lock(&self.unlisted_logs).iter_mut().filter_map(search).collect()

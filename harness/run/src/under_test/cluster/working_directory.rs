@@ -7,6 +7,7 @@ use labrys_catalog::description::oracles::ASSERTION_FILES;
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_faults::types::{Fault, PointAction, Schedule, Scheduled};
+use labrys_nemesis::{DiskUse, disk_use};
 use labrys_testbed::disks;
 use labrys_testbed::image::file_in_working_directory;
 
@@ -66,6 +67,27 @@ impl Cluster {
         );
         let unknown = Validity::Unknown(UnknownKind::NothingTested);
         Some(Observation::check_result("power-cuts-reach-data", unknown, &reason))
+    }
+
+    /// Returns an [`Observation::Wrote`] for each node. If the system `is_busy`, a few writes are
+    /// only a marker or a PID file, and do not count. Blocks.
+    pub(crate) fn written_places(&self, is_busy: bool) -> Result<Vec<Observation>> {
+        const FIRST_FILE: &str = r#"[ ! -d "$1" ] || find "$1" -type f -size +0c -print -quit"#;
+        let wrote = |NodeProcess { host, data_directory, spec, .. }: &NodeProcess| {
+            let of_disk = spec.disk_file.as_ref().map(|file| disk_use(host.as_ref(), file));
+            let (disk, data) = match of_disk.transpose()?.flatten() {
+                Some(DiskUse { is_frequent: false, .. }) if is_busy => (false, false),
+                Some(DiskUse { data, outside, .. }) => (data || outside, data),
+                // Nothing has seen the writes, so only the files tell.
+                None => {
+                    let directory = data_directory.to_string_lossy();
+                    let found = host.run("sh", &["-c", FIRST_FILE, "sh", &directory])?;
+                    (!found.is_empty(), !found.is_empty())
+                }
+            };
+            Ok(Observation::Wrote { node: host.name().to_owned(), disk, data })
+        };
+        self.processes.nodes.iter().map(wrote).collect()
     }
 
     /// Tells a node's disk, if it has one, that what follows is the node's own doing.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use anyhow::Result;
+use labrys_checker::observer::ExitExcuse;
 use labrys_host::DaemonSpec;
 use labrys_testbed::lifecycle::{self, DaemonExit};
 use labrys_testbed::process::lock;
@@ -11,7 +12,7 @@ use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGKILL, SIGTERM};
 
 use super::{NodeProcess, Processes};
 
-/// Which exits of a node are no crashes.
+/// Which exits of a node are no crashes, unless they are memory errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Excused {
     /// Those that a command can ask for: with the code 0, or by a signal that only another process
@@ -19,17 +20,27 @@ pub enum Excused {
     Shutdown,
     /// The next one, if it is such a shutdown. It may come long after the command has returned.
     NextShutdown,
-    /// All.
-    AnyExit,
+    /// Any, because a program has called `may_exit`.
+    MayExit,
+    /// Any, because the node has not yet come up since a program has changed its start.
+    ChangedStart,
+    /// Any, because a fault of the user's has failed.
+    BrokenFault,
 }
 
 impl Excused {
-    fn covers(self, exit: &DaemonExit) -> bool {
+    fn reason(self, exit: &DaemonExit) -> Option<ExitExcuse> {
         let is_sent =
             |signal| [SIGKILL, SIGTERM, SIGINT, SIGHUP].map(|it| it as i32).contains(&signal);
         // A shell or a JVM turns the signal into an exit code.
         let signal = exit.killed_by.or(exit.exit_code.map(|code| code - 128));
-        self == Excused::AnyExit || exit.exit_code == Some(0) || signal.is_some_and(is_sent)
+        let is_shutdown = exit.exit_code == Some(0) || signal.is_some_and(is_sent);
+        match self {
+            Excused::Shutdown | Excused::NextShutdown => is_shutdown.then_some(ExitExcuse::Command),
+            Excused::MayExit => Some(ExitExcuse::Allowed),
+            Excused::ChangedStart => Some(ExitExcuse::ChangedStart),
+            Excused::BrokenFault => Some(ExitExcuse::BrokenFault),
+        }
     }
 }
 
@@ -82,12 +93,13 @@ impl Processes {
         Ok(Excuse { node, number: periods.len() - 1 })
     }
 
-    /// Stops expecting exits, if it still does. Returns whether the node's last exit was excused.
+    /// Stops expecting exits, if it still does. Returns whether the excuse covers the node's last
+    /// exit.
     pub fn end_excuse(&self, Excuse { node, number }: Excuse) -> Result<bool> {
         let exits = self.settled_exits(node)?;
         let period = &mut lock(&self.intents.periods)[number];
         period.end_exit = period.end_exit.min(exits.len());
-        Ok(exits.last().is_some_and(|exit| period.covers(exits.len() - 1, exit)))
+        Ok(exits.last().is_some_and(|exit| period.reason(exits.len() - 1, exit).is_some()))
     }
 
     /// Returns a node's exits, including that of a process which has only just gone.
@@ -101,25 +113,21 @@ impl Processes {
         Ok(lifecycle::exits(host.as_ref(), directory)?)
     }
 
-    /// Returns whether the last of all `exits` of a node is excused.
-    pub(super) fn is_last_exit_excused(&self, node: usize, exits: &[DaemonExit]) -> bool {
-        let Some(last) = exits.last() else { return false };
+    /// Returns what a program has permitted for the exit at `position` among those of a node.
+    pub(super) fn permitted(
+        &self,
+        node: usize,
+        position: usize,
+        exit: &DaemonExit,
+    ) -> Option<ExitExcuse> {
         let periods = lock(&self.intents.periods);
-        periods.iter().any(|period| period.node == node && period.covers(exits.len() - 1, last))
-    }
-
-    /// Marks the excused ones among all `exits` of a node as expected.
-    pub(super) fn apply_excuses(&self, node: usize, exits: &mut [DaemonExit]) {
-        for period in lock(&self.intents.periods).iter().filter(|period| period.node == node) {
-            for (position, exit) in exits.iter_mut().enumerate() {
-                exit.expected |= period.covers(position, exit);
-            }
-        }
+        periods.iter().filter(|it| it.node == node).find_map(|it| it.reason(position, exit))
     }
 }
 
 impl Period {
-    fn covers(&self, position: usize, exit: &DaemonExit) -> bool {
-        (self.first_exit..self.end_exit).contains(&position) && self.excused.covers(exit)
+    fn reason(&self, position: usize, exit: &DaemonExit) -> Option<ExitExcuse> {
+        let is_within = (self.first_exit..self.end_exit).contains(&position);
+        if is_within { self.excused.reason(exit) } else { None }
     }
 }

@@ -7,6 +7,7 @@ use std::io::ErrorKind;
 use std::sync::Mutex;
 
 use anyhow::Result;
+use labrys_catalog::description::oracles::MEMORY_ERRORS;
 use labrys_catalog::system::System;
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{UnknownKind, Validity};
@@ -44,6 +45,7 @@ impl LongLogs {
     pub fn new(system: &System, nodes: usize) -> LongLogs {
         let description = &system.description;
         let mut patterns = description.logs.patterns();
+        patterns.push(MEMORY_ERRORS.to_owned());
         patterns.extend(description.exits.removed.as_deref().map(regex::escape));
         patterns.extend(system.protocol.iter().flat_map(|protocol| protocol.log_patterns()));
         LongLogs::searching(patterns, nodes)

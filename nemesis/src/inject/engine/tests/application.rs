@@ -14,7 +14,7 @@ fn count(what: &str) -> CommandLine {
 fn command(verify: bool, undo: bool) -> NodeCommand {
     let verify =
         verify.then(|| Verify { command: count("show"), pointer: Some("/count".to_owned()) });
-    NodeCommand { run: count("up"), undo: undo.then(|| count("down")), verify }
+    NodeCommand { run: count("up"), undo: undo.then(|| count("down")), verify, by_default: false }
 }
 
 fn bench_with(command: NodeCommand) -> Bench {

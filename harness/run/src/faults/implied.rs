@@ -1,0 +1,99 @@
+//! Finds the faults that must have tested something, although the plan does not require them. The
+//! checker decides whether they have.
+
+use std::collections::BTreeMap;
+
+use labrys_checker::observer::{ImpliedFaults, Reach, RequestedFaults};
+use labrys_config::{Sweep, TestConfig, name_of};
+use labrys_faults::types::{DiskFault, Effect, Evidence, Family, Fault, Nodes, RestartData};
+
+/// A fault that has ended.
+#[derive(Clone)]
+pub(crate) struct Ended {
+    pub fault: Fault<Nodes>,
+    /// The id of the user's fault of which it is a part.
+    pub within: Option<u64>,
+    /// Whether a test or one of the user's faults has asked for it.
+    pub is_named: bool,
+    pub reach: Option<Reach>,
+}
+
+/// Returns what a fault has held, given all of its `evidence`. One that waits for an event, or
+/// gives an order, holds nothing: it has tested something only if that has happened.
+pub(super) fn reach(fault: &Fault<Nodes>, evidence: &Evidence) -> Option<Reach> {
+    let has_leaked = evidence.has(|effect| {
+        matches!(effect, Effect::RulesDisturbed | Effect::CutCrossed { .. } | Effect::ClockBypassed)
+    });
+    match fault {
+        _ if has_leaked => None,
+        Fault::Partition(cut) if cut.links.is_empty() => None,
+        Fault::Partition(_)
+        | Fault::Network { .. }
+        | Fault::Pause { .. }
+        | Fault::Kill { .. }
+        | Fault::Clock { .. }
+        | Fault::Resource { .. }
+        | Fault::Restart { data: RestartData::Intact | RestartData::OtherVersion, .. } => {
+            Some(Reach::Node)
+        }
+        Fault::PowerCut { .. }
+        | Fault::Disk {
+            fault: DiskFault::SlowSyncMs(_) | DiskFault::NextSyncFails | DiskFault::SyncsFail,
+            ..
+        } => Some(Reach::Disk),
+        Fault::Disk { .. }
+        | Fault::Restart { data: RestartData::Empty | RestartData::Stale, .. } => Some(Reach::Data),
+        Fault::IoPoint { .. }
+        | Fault::Message { .. }
+        | Fault::Application { .. }
+        | Fault::Membership { .. }
+        | Fault::Reboot { .. }
+        | Fault::Own { .. } => None,
+    }
+}
+
+/// Sorts the `ended` faults of a run into the kinds that it implies. `promised` are the families
+/// that the description lists.
+pub(crate) fn implied_faults(
+    config: &TestConfig,
+    promised: &[Family],
+    requested: &[RequestedFaults],
+    ended: &BTreeMap<u64, Ended>,
+) -> Vec<ImpliedFaults> {
+    if config.require_effect.iter().any(|name| name == "none") {
+        return Vec::new();
+    }
+    let is_default_run = config.require_effect.is_empty()
+        && config.faults.0.is_empty()
+        && config.sweep == Sweep::OFF;
+    // `all` also has the families of which the system promises nothing.
+    let has_all = config.nemesis.iter().any(|entry| name_of(entry) == "all");
+    let is_required = |id| requested.iter().any(|it| it.is_required && it.ids.contains(&id));
+    let kind_of = |Ended { fault, within, is_named, reach }: &Ended| {
+        if !is_named {
+            let family = fault.family();
+            let is_promised = matches!(family, Family::PowerCut | Family::Disk)
+                && (promised.contains(&family) || !has_all);
+            return (is_default_run && within.is_none() && is_promised)
+                .then(|| (format!("the fault `{family}`"), Some(Reach::Disk), false));
+        }
+        let Some(owner) = within else {
+            return Some((format!("the test's `{}`", fault.name()), *reach, true));
+        };
+        let name = format!("`{}` in your fault `{}`", fault.name(), ended.get(owner)?.fault.name());
+        if is_required(*owner) {
+            return Some((name, *reach, true));
+        }
+        let is_on_disk = matches!(reach, Some(Reach::Disk | Reach::Data));
+        (is_default_run && is_on_disk).then_some((name, *reach, false))
+    };
+    let mut kinds: Vec<ImpliedFaults> = Vec::new();
+    for (id, fault) in ended {
+        let Some((name, reach, are_aimed)) = kind_of(fault) else { continue };
+        match kinds.iter_mut().find(|kind| kind.name == name && kind.reach == reach) {
+            Some(kind) => kind.ids.push(*id),
+            None => kinds.push(ImpliedFaults { name, ids: vec![*id], reach, are_aimed }),
+        }
+    }
+    kinds
+}
