@@ -62,7 +62,7 @@ fn simulate(system: &str, campaign: &str, steps: &[&str]) -> Finished {
 #[requires("python3", "/dev/fuse")]
 #[test]
 fn a_disk_fault_of_a_program_must_reach_a_place_that_is_written() {
-    let idle = r#"{"kind": "partition", "shape": {"isolate": "n1"}}"#;
+    let idle = r#"{"kind": "partition", "shape": {"apart": "n1"}}"#;
     for program in [IN_TEST, IN_OWN_FAULT] {
         let campaign = format!("nodes = 2\n{program}");
         // None of these finds anything to do, except for the first wipe.
