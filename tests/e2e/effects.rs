@@ -169,3 +169,22 @@ fn a_panic_in_the_data_directory_is_unknown_unless_it_is_data() {
     let sends = "n1.run('sh', '-c', 'echo set k $0 >> $1/store', 'panicked at a.rs', n1.data)";
     with_own_fault("", sends, "").expect_code(0);
 }
+
+#[requires("faketime")]
+#[test]
+fn a_clock_fault_that_reaches_only_the_shell_has_no_effect() {
+    for (prefix, code, words) in
+        [("", 0, "took effect"), ("LD_PRELOAD=", UNKNOWN, "keeps the true time")]
+    {
+        let system = format!(
+            "start = ['sh', '-c', '{prefix} sh -c \"echo > up; while :; do sleep 9; done\"; :']\n\
+             ready = ['test', '-e', '{{directory}}/up']"
+        );
+        let faults = "faults = [{ at-ms = 0, duration-ms = 100, kind = 'clock', target = 'n1', \
+                      change = { jump-ms = 60000 } }]";
+        let project = project(&[("system.toml", &system), ("c.toml", faults)]);
+        run(project.path(), "test c.toml --system . --nodes 1 --workload none --time-limit 500ms")
+            .expect_code(code)
+            .expect_words(&[words]);
+    }
+}

@@ -118,19 +118,6 @@ fn remaining_offset_us(report: &FaultReport) -> i64 {
 
 #[requires("faketime")]
 #[test]
-fn a_clock_fault_that_reaches_only_the_shell_has_no_effect() {
-    let bench = under_libfaketime("bash", &["-c", "LD_PRELOAD= bash -c \"$0\"; :", CLOCK_PRINTER]);
-    bench.printed();
-    bench.with_nemesis(|nemesis| {
-        let report = nemesis.apply(0, clock(ClockChange::JumpMs(3_600_000))).unwrap();
-        assert_eq!(effects(&report), [&Effect::ClockBypassed]);
-        assert!(!report.evidence.took_effect);
-        bench.assert_ahead(0, 0);
-    });
-}
-
-#[requires("faketime")]
-#[test]
 fn a_libfaketime_clock_jumps_drifts_freezes_and_resumes() {
     let bench = clock_printer();
     bench.assert_ahead(0, 0);

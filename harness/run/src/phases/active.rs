@@ -541,6 +541,7 @@ impl<'a> ActiveRun<'a> {
         for observation in self.test.cluster.closing_observations().await? {
             self.record(observation)?;
         }
+        self.test.cluster.note_sent(&self.test.config.command);
         let history = || {
             self.recorder.flush();
             self.test.directory.read_history()

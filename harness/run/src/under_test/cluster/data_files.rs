@@ -175,8 +175,8 @@ fn add_lines_of(value: &Value, lines: &mut BTreeSet<String>) {
 }
 
 impl Cluster {
-    /// Notes the `words` of a command that a test or a fault runs.
-    pub(super) fn note_sent(&self, words: &[String]) {
+    /// Notes the `words` of a command that is the workload, or that a test or a fault runs.
+    pub(crate) fn note_sent(&self, words: &[String]) {
         let lines = words.iter().flat_map(|word| word.lines());
         lock(&self.sent_lines).extend(lines.map(str::to_owned));
     }
