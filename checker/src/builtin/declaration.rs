@@ -33,6 +33,10 @@ pub struct Declaration {
     pub inference: Inference,
     /// What the model needs to know about time.
     pub time: Time,
+    /// What the model does with texts.
+    pub texts: Texts,
+    /// Whether the model needs to know which operations are those of one client.
+    pub clients: Clients,
     /// When the model is chosen without `--model`.
     pub detection: Detection,
     /// What the operations must satisfy.
@@ -58,6 +62,9 @@ pub struct Function {
     pub given: &'static [&'static str],
     /// The extra fields of the completion that it reads.
     pub returned: &'static [&'static str],
+    /// The function that does the same and returns the new value, if that can equal the argument
+    /// and so pass for an acknowledgement.
+    pub returning_variant: Option<&'static str>,
 }
 
 /// What a function does with the stored state.
@@ -186,6 +193,29 @@ pub enum Time {
         /// What it checks.
         what: &'static str,
     },
+}
+
+/// What a model does with the texts in keys, arguments and results.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Texts {
+    /// It only compares them for equality.
+    Compared,
+    /// It also joins them, but only in this function, which may be a step of a transaction.
+    JoinedBy(&'static str),
+    /// It orders or parses them.
+    Interpreted,
+}
+
+/// Whether a model needs to know which operations are those of one client, beyond what real time
+/// implies. For transactions and session guarantees, the level decides.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Clients {
+    /// It does not.
+    Ignored,
+    /// It does, unless each operation names its client in this field of its argument.
+    UnlessInArgument(&'static str),
+    /// It does.
+    Needed,
 }
 
 /// When a model is chosen without `--model`.
@@ -375,7 +405,16 @@ impl Function {
             (_, Returns::Value) => &[Part::Result],
             _ => &[],
         };
-        Function { names, argument, result, requires, mode: Mode::Write, given: &[], returned: &[] }
+        Function {
+            names,
+            argument,
+            result,
+            requires,
+            mode: Mode::Write,
+            given: &[],
+            returned: &[],
+            returning_variant: None,
+        }
     }
 
     /// Sets what a file must record, which is otherwise each part that can be any value.
@@ -400,6 +439,12 @@ impl Function {
         returned: &'static [&'static str],
     ) -> Function {
         Function { given, returned, ..self }
+    }
+
+    /// Sets [`Function::returning_variant`].
+    #[must_use]
+    pub const fn with_returning_variant(self, name: &'static str) -> Function {
+        Function { returning_variant: Some(name), ..self }
     }
 
     /// Creates a function that takes no argument and returns a value.

@@ -7,8 +7,7 @@
 use labrys_history::{EventKind, EventRef, History, Value};
 
 use super::question::{Judge, Question};
-use crate::ModelId;
-use crate::builtin::declaration::Declaration;
+use crate::builtin::declaration::{Declaration, Texts};
 
 /// How every mask begins.
 const MASK: &str = "[****";
@@ -42,12 +41,14 @@ fn reads_texts<'h>(
     model: &Declaration,
     mut operations: impl Iterator<Item = EventRef<'h>>,
 ) -> bool {
-    let is = |id: ModelId| std::ptr::eq(id.declaration(), model);
-    if is(ModelId::Kv) {
-        let is_append = |text: &str| text == "append";
-        return operations.any(|event| is_append(event.f) || has_text(event.value, &is_append));
+    match model.texts {
+        Texts::Compared => false,
+        Texts::JoinedBy(function) => {
+            let joins = |text: &str| text == function;
+            operations.any(|event| joins(event.f) || has_text(event.value, &joins))
+        }
+        Texts::Interpreted => true,
     }
-    is(ModelId::OrderedKv) || is(ModelId::PriorityQueue) || is(ModelId::MonotonicIds)
 }
 
 fn has_masked_data(event: EventRef<'_>) -> bool {

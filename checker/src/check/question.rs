@@ -10,7 +10,7 @@ use rustc_hash::FxHashMap;
 use super::{CheckConfig, CheckSpec, is_run, rewrite, usage};
 use crate::builtin::catalog::{ModelId, declarations};
 use crate::builtin::declaration::{
-    self, DataModel, Declaration, Inference, InitialValue, Keys, Levels, Time,
+    self, Clients, DataModel, Declaration, Inference, InitialValue, Keys, Levels, Time,
 };
 use crate::builtin::inference::EarlierState;
 use crate::builtin::transactions::consistency::Level;
@@ -171,22 +171,22 @@ impl Question {
     /// Returns whether the verdict depends on which operations are those of one client, beyond what
     /// real time implies.
     pub(super) fn needs_clients(&self, history: &History) -> bool {
-        let is = |model: ModelId| self.model() == Some(model.declaration());
-        match self.property() {
-            Some(Property::Sessions(_)) => true,
-            Some(Property::Isolation(_, level, assumption)) => {
+        match self.judge {
+            Judge::BuiltIn(_, Property::Sessions(_)) => true,
+            Judge::BuiltIn(_, Property::Isolation(_, level, assumption)) => {
                 level.orders_sessions() && !level.orders_by_real_time()
                     || assumption == Assumption::SequentialKeys
             }
-            Some(Property::Linearizable)
-                if is(ModelId::ReentrantMutex) || is(ModelId::FencedLock) =>
-            {
-                history.each_operation().any(|operation| operation.value().get("client").is_none())
+            Judge::BuiltIn(model, Property::Linearizable | Property::Workload) => {
+                match model.clients {
+                    Clients::Ignored => false,
+                    Clients::UnlessInArgument(field) => history
+                        .each_operation()
+                        .any(|operation| operation.value().get(field).is_none()),
+                    Clients::Needed => true,
+                }
             }
-            Some(Property::Linearizable | Property::Workload) => {
-                is(ModelId::SessionRegister) || is(ModelId::Kafka)
-            }
-            None => false,
+            Judge::Own(..) => false,
         }
     }
 

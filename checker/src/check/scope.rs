@@ -6,8 +6,7 @@ use labrys_history::argument;
 use labrys_history::{EventKind, FOUND, Format, History, Operation, Outcome, Value, code};
 
 use super::{CheckSpec, Question, models_with_field};
-use crate::builtin::catalog::ModelId;
-use crate::builtin::declaration::{Declaration, Returns, Time};
+use crate::builtin::declaration::{Declaration, Time};
 use crate::run::invariants::{ONE_LEADER_PER_TERM, REPLICAS_AGREE};
 use crate::types::checker::Checker as _;
 use crate::types::observer::{Observation, observations};
@@ -175,20 +174,20 @@ fn unanswered_reads(history: &History, spec: &CheckSpec, model: &Declaration) ->
 /// Describes the updates of a counter that complete with their own argument. Recorders write that
 /// for no result, but a counter that is stuck returns it too.
 fn echoed_amounts(history: &History, model: &Declaration) -> Option<String> {
-    if model != ModelId::Counter.declaration() || history.source().format != Some(Format::JsonLines)
-    {
+    let has_variants = model.functions.iter().any(|function| function.returning_variant.is_some());
+    if !has_variants || history.source().format != Some(Format::JsonLines) {
         return None;
     }
-    let echo = history.each_operation().find(|operation| {
+    let is_echo = |operation: &Operation<'_>| {
         operation.result().is_some_and(|result| !result.is_nil() && result == operation.value())
-            && model
-                .function(operation.f())
-                .is_some_and(|function| function.result != Returns::Value)
-    })?;
-    let f = echo.f();
+    };
+    let (f, variant) = history
+        .each_operation()
+        .filter(is_echo)
+        .find_map(|echo| Some((echo.f(), model.function(echo.f())?.returning_variant?)))?;
     Some(format!(
         "the result of {f}, which repeats its argument. Only if your test recorded the counter's \
          new value, add {}",
-        argument("function", &format!("{f}={f}-and-get"))
+        argument("function", &format!("{f}={variant}"))
     ))
 }

@@ -22,8 +22,8 @@ use labrys_history::{Operation, Text, Value};
 use super::register::REGISTER;
 use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property,
-    Returns, Time,
+    Argument, Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels,
+    Property, Returns, Texts, Time,
 };
 use crate::linearizable::Linearizable;
 use crate::types::anomaly::Anomaly;
@@ -52,6 +52,8 @@ pub(crate) static ACCOUNTS: Declaration = Declaration {
         open: None,
     },
     time: Time::Order,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::IfItFits {
         only_if: |operations| !has_many_unknown(operations),
         yields_to: &[&REGISTER],

@@ -22,7 +22,8 @@ use labrys_history::{Completion, Operation, Part, Value};
 use super::register::REGISTER;
 use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property, Time,
+    Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property,
+    Texts, Time,
 };
 use crate::builtin::inference::{self, Belief};
 use crate::linearizable::Linearizable;
@@ -34,9 +35,9 @@ pub(crate) static COUNTER: Declaration = Declaration {
     name: "counter",
     description: "a number: add, read, add-and-get; --initial NUMBER (default: 0)",
     functions: &[
-        Function::update(&["add"]),
-        Function::update(&["increment"]).requiring(&[]),
-        Function::update(&["decrement"]).requiring(&[]),
+        Function::update(&["add"]).with_returning_variant("add-and-get"),
+        Function::update(&["increment"]).requiring(&[]).with_returning_variant("increment-and-get"),
+        Function::update(&["decrement"]).requiring(&[]).with_returning_variant("decrement-and-get"),
         Function::query(&["read"]),
         Function::call(&["add-and-get"]),
         Function::call(&["increment-and-get"]).requiring(&[Part::Result]),
@@ -53,6 +54,8 @@ pub(crate) static COUNTER: Declaration = Declaration {
         open: Some(|_| inference::open(Counter::default(), (), learn)),
     },
     time: Time::Order,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&REGISTER] },
     property: Property::Linearizable {
         start: |initial| Counter::with_initial(initial).map(Linearizable::new),

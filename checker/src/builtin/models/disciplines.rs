@@ -18,7 +18,8 @@ use labrys_history::{Operation, Value};
 
 use super::container::{Container, Contents, Discipline, Vocabulary};
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property, Time,
+    Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode,
+    Property, Texts, Time,
 };
 use crate::builtin::inference::preexisting;
 use crate::linearizable::Linearizable;
@@ -37,6 +38,8 @@ pub(crate) static QUEUE: Declaration = Declaration {
     initial: InitialValue::Plain,
     inference: preexisting::inference(Queue::open),
     time: Time::Order,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[] },
     property: Property::Linearizable {
         start: |initial| Queue::with_initial(initial).map(Linearizable::new),
@@ -75,6 +78,7 @@ pub(crate) static PRIORITY_QUEUE: Declaration = Declaration {
         Function::query(&["remove-min", "dequeue"]).with_mode(Mode::ReadWrite),
     ],
     inference: preexisting::inference(PriorityQueue::open),
+    texts: Texts::Interpreted,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&QUEUE] },
     property: Property::Linearizable {
         start: |initial| PriorityQueue::with_initial(initial).map(Linearizable::new),

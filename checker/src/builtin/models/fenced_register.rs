@@ -28,8 +28,8 @@ use super::register_call::RegisterCall;
 use super::register_initial::{self, TimedCall};
 use super::shape;
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode,
-    Property, Returns, Time,
+    Argument, Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels,
+    Mode, Property, Returns, Texts, Time,
 };
 use crate::linearizable::Linearizable;
 use crate::types::anomaly::Anomaly;
@@ -58,6 +58,8 @@ pub(crate) static FENCED_REGISTER: Declaration = Declaration {
         checker: || Box::new(LocksExclude),
         what: "whether locks last as long as promised",
     },
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&MUTEX, &REGISTER] },
     property: Property::Linearizable {
         start: |initial| Ok(Linearizable::new(FencedRegister { initial: initial.clone() })),

@@ -41,7 +41,8 @@ use super::lease_ttl::LeaseTtl;
 use super::register::REGISTER;
 use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property, Time,
+    Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode,
+    Property, Texts, Time,
 };
 use crate::builtin::inference;
 use crate::linearizable::Linearizable;
@@ -63,6 +64,8 @@ pub(crate) static LEASE: Declaration = Declaration {
     initial: InitialValue::None,
     inference: Inference::by_search(open_lease),
     time: Time::Durations(|| Box::new(LeaseTtl)),
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&REGISTER] },
     property: Property::Linearizable {
         start: |initial| Lease::with_initial(initial).map(Linearizable::new),

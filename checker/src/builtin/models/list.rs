@@ -17,7 +17,8 @@ use super::register_call::RegisterCall;
 use super::register_initial::{self, TimedCall};
 use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property, Time,
+    Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Property,
+    Texts, Time,
 };
 use crate::linearizable::Linearizable;
 use crate::support::persistent::Chain;
@@ -38,6 +39,8 @@ pub(crate) static LIST: Declaration = Declaration {
         open: None,
     },
     time: Time::Order,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&REGISTER] },
     property: Property::Linearizable {
         start: |initial| List::with_initial(initial).map(Linearizable::new),

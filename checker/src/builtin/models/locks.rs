@@ -40,8 +40,8 @@ use rustc_hash::FxHashSet;
 
 use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode,
-    Property, Returns, Time,
+    Argument, Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels,
+    Mode, Property, Returns, Texts, Time,
 };
 use crate::builtin::inference;
 use crate::linearizable::Linearizable;
@@ -70,6 +70,8 @@ pub(crate) static MUTEX: Declaration = Declaration {
         open: None,
     },
     time: Time::Order,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::IfItFits {
         only_if: |operations| !shows_holders(operations),
         yields_to: &[],
@@ -86,6 +88,7 @@ pub(crate) static REENTRANT_MUTEX: Declaration = Declaration {
     description: "acquire, release, by the holder; --initial {:limit N} (default: no limit)",
     initial: InitialValue::Map,
     inference: Inference::by_search(open_reentrant_mutex),
+    clients: Clients::UnlessInArgument("client"),
     detection: Detection::Never,
     property: Property::Linearizable {
         start: |initial| Lock::reentrant_mutex(initial).map(Linearizable::new),
@@ -122,6 +125,7 @@ pub(crate) static FENCED_LOCK: Declaration = Declaration {
         RELEASE,
     ],
     inference: Inference::by_search(open_fenced_lock),
+    clients: Clients::UnlessInArgument("client"),
     detection: Detection::IfItFits {
         only_if: |operations| !may_have_permits(operations) && !is_plain(operations),
         yields_to: &[],

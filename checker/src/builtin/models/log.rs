@@ -38,7 +38,8 @@ use rustc_hash::FxHashSet;
 
 use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property, Time,
+    Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode,
+    Property, Texts, Time,
 };
 use crate::linearizable::Linearizable;
 use crate::support::persistent::Chain;
@@ -56,6 +57,8 @@ pub(crate) static LOG: Declaration = Declaration {
     initial: InitialValue::Map,
     inference: Inference::Candidates { candidates, is_plausible, open: None },
     time: Time::Order,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[] },
     property: Property::Linearizable {
         start: |initial| Log::with_initial(initial).map(Linearizable::new),

@@ -19,7 +19,8 @@ use super::register_call::RegisterCall;
 use super::register_initial::{self, TimedCall};
 use super::shape;
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property, Time,
+    Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode,
+    Property, Texts, Time,
 };
 use crate::linearizable::Linearizable;
 use crate::types::access::Access;
@@ -40,6 +41,8 @@ pub(crate) static REGISTER: Declaration = Declaration {
         open: None,
     },
     time: Time::Order,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[] },
     property: Property::Linearizable {
         start: |initial| Ok(Linearizable::new(Register::new(initial.clone()))),

@@ -28,7 +28,7 @@ use super::register::{CAS_REGISTER, Register};
 use super::register_call::RegisterCall;
 use super::register_initial::TimedCall;
 use super::shape;
-use crate::builtin::declaration::{Declaration, Detection, Inference, Levels, Property};
+use crate::builtin::declaration::{Clients, Declaration, Detection, Inference, Levels, Property};
 use crate::linearizable::Linearizable;
 use crate::support::persistent::{Chain, Entries};
 use crate::types::anomaly::Anomaly;
@@ -40,6 +40,7 @@ pub(crate) static SESSION_REGISTER: Declaration = Declaration {
     description: "linearizable writes, and monotonic reads per process: read, write, cas; \
         --initial VALUE (default: nil)",
     inference: Inference::Candidates { candidates, is_plausible, open: None },
+    clients: Clients::Needed,
     detection: Detection::Never,
     property: Property::Linearizable {
         start: |initial| Ok(Linearizable::new(SessionRegister::new(initial.clone()))),

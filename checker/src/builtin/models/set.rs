@@ -28,8 +28,8 @@ use rustc_hash::FxHashSet;
 use super::register::REGISTER;
 use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, InitialValue, Keys, Levels, Mode, Property,
-    Returns, Time,
+    Argument, Clients, Declaration, Detection, Function, InitialValue, Keys, Levels, Mode,
+    Property, Returns, Texts, Time,
 };
 use crate::builtin::inference::{self, Belief, preexisting};
 use crate::linearizable::Linearizable;
@@ -52,6 +52,8 @@ pub(crate) static SET: Declaration = Declaration {
     initial: InitialValue::Plain,
     inference: preexisting::inference(open),
     time: Time::Order,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&REGISTER] },
     property: Property::Linearizable {
         start: |initial| Set::with_initial(initial).map(Linearizable::new),

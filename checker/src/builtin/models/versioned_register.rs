@@ -35,7 +35,8 @@ use super::register::{CAS_REGISTER, PRECONDITION_FAILED, REGISTER};
 use super::register_initial;
 use super::shape::{self, field, field_in};
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode, Property, Time,
+    Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode,
+    Property, Texts, Time,
 };
 use crate::builtin::inference;
 use crate::linearizable::Linearizable;
@@ -87,6 +88,8 @@ pub(crate) static VERSIONED_REGISTER: Declaration = Declaration {
         open: Some(open),
     },
     time: Time::Order,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::IfItFits {
         only_if: |_| true,
         yields_to: &[&KV, &CAS_REGISTER, &REGISTER],

@@ -6,7 +6,7 @@ use rustc_hash::FxHashMap;
 use super::DataModel;
 use super::history::{Transactions, elements, steps_of};
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Time,
+    Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Texts, Time,
 };
 use crate::types::initial::Initial;
 
@@ -22,6 +22,8 @@ pub(crate) static LIST_APPEND: Declaration = Declaration {
         shows_earlier_state: |operations| DataModel::ListAppend.reads_unwritten(operations),
     },
     time: Time::Ignored,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::ByShape(are_appends),
     property: Property::Isolation(DataModel::ListAppend),
     not_checked: &[],

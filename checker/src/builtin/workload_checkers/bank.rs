@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 use labrys_history::{Completion, Operation, Text, Value};
 
 use crate::builtin::declaration::{
-    Declaration, Detection, Inference, InitialValue, Keys, Property, Time,
+    Clients, Declaration, Detection, Inference, InitialValue, Keys, Property, Texts, Time,
 };
 use crate::builtin::models::accounts::ACCOUNTS;
 use crate::builtin::models::{account, balances, without_balance};
@@ -40,6 +40,8 @@ pub(crate) static BANK: Declaration = Declaration {
     initial: InitialValue::MapOrObserved("the first read shows the right total"),
     inference: Inference::ByChecker { shows_earlier_state: |_| false },
     time: Time::Ignored,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::IfItFits {
         only_if: |operations| transfers(operations).next().is_some(),
         yields_to: &[&ACCOUNTS],

@@ -15,7 +15,7 @@ use labrys_history::{Operation, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, InitialValue, Keys, Property, Time,
+    Clients, Declaration, Detection, Function, InitialValue, Keys, Property, Texts, Time,
 };
 use crate::builtin::inference::preexisting;
 use crate::builtin::models::elements;
@@ -34,6 +34,8 @@ pub(crate) static CAUSAL_REVERSE: Declaration = Declaration {
     initial: InitialValue::Plain,
     inference: preexisting::LEAST,
     time: Time::Order,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::ByShape(is_shown_by),
     property: Property::Workload { check, implied_by: None },
     not_checked: &[],

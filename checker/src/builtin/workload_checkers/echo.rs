@@ -12,7 +12,8 @@
 use labrys_history::Operation;
 
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property, Time,
+    Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property,
+    Texts, Time,
 };
 use crate::builtin::violations::Violations;
 use crate::types::checker::CheckError;
@@ -28,6 +29,8 @@ pub(crate) static ECHO: Declaration = Declaration {
     initial: InitialValue::None,
     inference: Inference::Refused,
     time: Time::Ignored,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[] },
     property: Property::Workload { check, implied_by: None },
     not_checked: &[],

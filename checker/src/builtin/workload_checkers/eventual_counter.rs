@@ -23,7 +23,7 @@ use labrys_history::{Operation, Value};
 
 use super::{FINAL_FIELDS, is_marked_final};
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Time,
+    Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Texts, Time,
 };
 use crate::builtin::models::{Counter, CounterCall};
 use crate::builtin::violations::Violations;
@@ -47,6 +47,8 @@ pub(crate) static EVENTUAL_COUNTER: Declaration = Declaration {
     initial: InitialValue::Plain,
     inference: Inference::Candidates { candidates, is_plausible, open: None },
     time: Time::Order,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::ByShape(is_shown_by),
     property: Property::Workload { check, implied_by: None },
     not_checked: &[],

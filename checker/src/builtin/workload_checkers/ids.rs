@@ -13,7 +13,8 @@ use labrys_history::{Operation, Value};
 use rustc_hash::FxHashMap;
 
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property, Time,
+    Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property,
+    Texts, Time,
 };
 use crate::builtin::violations::Violations;
 use crate::types::checker::CheckError;
@@ -29,6 +30,8 @@ pub(crate) static UNIQUE_IDS: Declaration = Declaration {
     initial: InitialValue::None,
     inference: Inference::Refused,
     time: Time::Ignored,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[] },
     property: Property::Workload { check: check_uniqueness, implied_by: None },
     not_checked: &[],
@@ -38,6 +41,7 @@ pub(crate) static MONOTONIC_IDS: Declaration = Declaration {
     name: "monotonic-ids",
     description: "generate: IDs increase in real-time order",
     time: Time::Order,
+    texts: Texts::Interpreted,
     detection: Detection::Never,
     property: Property::Workload { check: check_order, implied_by: None },
     ..UNIQUE_IDS

@@ -38,7 +38,8 @@ use labrys_history::{Completion, Operation, Process, Value};
 use rustc_hash::FxHashMap;
 
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property, Time,
+    Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property,
+    Texts, Time,
 };
 use crate::builtin::transactions::shortest_cycles;
 use crate::builtin::violations::Violations;
@@ -66,6 +67,8 @@ pub(crate) static KAFKA: Declaration = Declaration {
     initial: InitialValue::None,
     inference: Inference::ByChecker { shows_earlier_state },
     time: Time::Order,
+    texts: Texts::Compared,
+    clients: Clients::Needed,
     detection: Detection::ByShape(is_shown_by),
     property: Property::Workload { check, implied_by: None },
     not_checked: &[],

@@ -17,7 +17,7 @@ use labrys_history::{MicroOp, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Time,
+    Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Texts, Time,
 };
 use crate::builtin::transactions::shortest_cycles;
 use crate::builtin::violations::Violations;
@@ -34,6 +34,8 @@ pub(crate) static LONG_FORK: Declaration = Declaration {
     initial: InitialValue::None,
     inference: Inference::Refused,
     time: Time::Ignored,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::Never,
     property: Property::Workload { check, implied_by: None },
     not_checked: &[],

@@ -35,7 +35,7 @@ use rustc_hash::FxHashMap;
 
 use super::{FINAL_FIELDS, is_marked_final};
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, InitialValue, Keys, Property, Time,
+    Clients, Declaration, Detection, Function, InitialValue, Keys, Property, Texts, Time,
 };
 use crate::builtin::inference::preexisting;
 use crate::builtin::models::elements;
@@ -54,6 +54,8 @@ pub(crate) static SET_FULL: Declaration = Declaration {
     initial: InitialValue::Plain,
     inference: preexisting::LEAST,
     time: Time::Order,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::ByShape(is_shown_by),
     property: Property::Workload {
         check: |operations, initial, violations| check(SET, operations, initial, violations),

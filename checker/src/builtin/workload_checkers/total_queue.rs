@@ -13,7 +13,9 @@ use labrys_history::{Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::{FINAL_FIELDS, is_marked_final};
-use crate::builtin::declaration::{Declaration, Detection, InitialValue, Keys, Property, Time};
+use crate::builtin::declaration::{
+    Clients, Declaration, Detection, InitialValue, Keys, Property, Texts, Time,
+};
 use crate::builtin::inference::preexisting;
 use crate::builtin::models::disciplines::QUEUE;
 use crate::builtin::models::{ContainerCall, ModelChoiceError, Queue, elements};
@@ -33,6 +35,8 @@ pub(crate) static TOTAL_QUEUE: Declaration = Declaration {
     initial: InitialValue::Plain,
     inference: preexisting::LEAST,
     time: Time::Ignored,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::Never,
     property: Property::Workload { check, implied_by: None },
     not_checked: &[],

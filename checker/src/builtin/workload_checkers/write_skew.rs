@@ -11,7 +11,8 @@ use labrys_history::{Operation, Value};
 use rustc_hash::FxHashMap;
 
 use crate::builtin::declaration::{
-    Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property, Time,
+    Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property,
+    Texts, Time,
 };
 use crate::builtin::violations::Violations;
 use crate::types::checker::CheckError;
@@ -27,6 +28,8 @@ pub(crate) static WRITE_SKEW: Declaration = Declaration {
     initial: InitialValue::None,
     inference: Inference::Refused,
     time: Time::Ignored,
+    texts: Texts::Compared,
+    clients: Clients::Ignored,
     detection: Detection::ByShape(is_shown_by),
     property: Property::Workload { check, implied_by: None },
     not_checked: &[],

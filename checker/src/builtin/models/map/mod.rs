@@ -42,8 +42,8 @@ use smallvec::SmallVec;
 use super::register::{CAS_REGISTER, REGISTER};
 use super::{RegisterCall, shape};
 use crate::builtin::declaration::{
-    Argument, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels, Mode,
-    Property, Returns, Time,
+    Argument, Clients, Declaration, Detection, Function, Inference, InitialValue, Keys, Levels,
+    Mode, Property, Returns, Texts, Time,
 };
 use crate::linearizable::Linearizable;
 use crate::support::persistent::Entries;
@@ -73,6 +73,8 @@ pub(crate) static KV: Declaration = Declaration {
         open: Some(initial::open),
     },
     time: Time::Order,
+    texts: Texts::JoinedBy("append"),
+    clients: Clients::Ignored,
     detection: Detection::IfItFits { only_if: |_| true, yields_to: &[&CAS_REGISTER, &REGISTER] },
     property: Property::Linearizable {
         start: |initial| Ok(Linearizable::new(Map::new(initial))),

@@ -27,7 +27,8 @@ use super::map::KV;
 use super::register::{CAS_REGISTER, REGISTER};
 use super::shape::{self, field};
 use crate::builtin::declaration::{
-    self, Declaration, Detection, Function, Inference, InitialValue, Levels, Mode, Property, Time,
+    self, Clients, Declaration, Detection, Function, Inference, InitialValue, Levels, Mode,
+    Property, Texts, Time,
 };
 use crate::linearizable::Linearizable;
 use crate::support::persistent::Entries;
@@ -57,6 +58,8 @@ pub(crate) static ORDERED_KV: Declaration = Declaration {
         open: Some(initial::open),
     },
     time: Time::Order,
+    texts: Texts::Interpreted,
+    clients: Clients::Ignored,
     detection: Detection::IfItFits {
         only_if: |_| true,
         yields_to: &[&KV, &CAS_REGISTER, &REGISTER],
