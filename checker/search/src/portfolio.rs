@@ -112,7 +112,7 @@ pub fn solve(
         ) if !model.is_fragile() => {
             // The verdict does not rest on the declaration, so its test must not take long.
             let effort = BREACH_PASSES * path.len() as u64 + HEAD_START.1;
-            let breach = find_breach(model, problem, path, meter, effort).ok().flatten();
+            let breach = find_breach(model, problem, path, &[], meter, effort).ok().flatten();
             Solved { finding: breach.map(Finding::Breach), ..solved }
         }
         _ => solved,
@@ -362,18 +362,20 @@ impl<'p> Rivals<'p> {
     fn weigh(&mut self, claim: Refutation, lane: usize) -> Option<Found> {
         let Rivals { model, problem, meter, .. } = *self;
         let Refutation { bound, operations } = claim;
+        if operations.is_some() && self.suspected.replace(bound).is_some() {
+            return None;
+        }
+        let up_to_bound = self.order_up_to(bound);
         if let Some(operations) = operations {
-            if self.suspected.replace(bound).is_some() {
-                return None;
-            }
-            let path = self.lanes[lane].search.as_ref()?.longest()?;
+            let path =
+                up_to_bound.clone().or_else(|| self.lanes[lane].search.as_ref()?.longest())?;
             let is_declared = model.independence() == Independence::Declared;
             if self.furthest > bound {
                 // A legal order gets past the place where these operations are stuck.
                 self.finding = is_declared.then_some(Finding::Breach(operations));
                 return is_declared.then_some(Found::GivenUp(Exhausted::Decided));
             }
-            let breach = find_breach(model, problem, &path, meter, u64::MAX).ok()?;
+            let breach = find_breach(model, problem, &path, &operations, meter, u64::MAX).ok()?;
             // Operations prove nothing, and are not even suspects, unless the model passes the
             // test.
             self.finding = match (breach, is_declared) {
@@ -385,7 +387,7 @@ impl<'p> Rivals<'p> {
             match self.finding {
                 Some(Finding::Proof(_)) => {}
                 Some(Finding::Breach(_)) => return Some(Found::GivenUp(Exhausted::Decided)),
-                Some(Finding::Suspects(_)) | None => return None,
+                Some(Finding::Suspects(_) | Finding::Illustration(_)) | None => return None,
             }
         }
         self.bound = Some((bound, self.lanes[lane].kind));
@@ -393,12 +395,12 @@ impl<'p> Rivals<'p> {
         if let (Some(Finding::Suspects(operations)), true) =
             (&self.finding, self.suspected == Some(bound))
         {
-            self.finding = Some(Finding::Proof(operations.clone()));
+            self.finding = Some(Finding::Illustration(operations.clone()));
         }
-        if let Some(longest) = self.order_up_to(bound) {
+        if let Some(longest) = up_to_bound {
             return Some(Found::Nothing { level: bound, longest });
         }
-        if let Some(Finding::Proof(_)) = self.finding {
+        if let Some(Finding::Proof(_) | Finding::Illustration(_)) = self.finding {
             return Some(Found::GivenUp(Exhausted::Steps));
         }
         // The first violation may be earlier, and another lane may yet locate it.

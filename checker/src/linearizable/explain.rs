@@ -14,17 +14,17 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use labrys_history::{Completion, Operation, Value};
 use labrys_search::budget::{Budget, Exhausted, Meter, Pace};
-use labrys_search::differing;
+use labrys_search::{Finding, differing};
 use labrys_sort::SharedSort as _;
 use rustc_hash::FxHashSet;
 
-use super::anomaly;
 use super::bad_read::{BadRead, Origin, Writes};
 use super::erased::{Call, Erased, Operations, State};
 use super::impasse::{Impasse, Order, Witness, guarded};
 use super::minimal::{Minimal, Prefix};
 use super::reason::{self, Reason, Replayed};
 use super::surviving::{self, Cut};
+use super::{DECLARATION, anomaly};
 use crate::support::sort::sort_by_numbers;
 use crate::types::class::Role;
 use crate::types::interval::{Completed, Interval};
@@ -48,7 +48,7 @@ pub(crate) fn explain(
     impasse: Impasse,
     meter: &Meter<'_>,
 ) -> NonLinearizable {
-    let Impasse { blocked, order, witness, cut_short } = impasse;
+    let Impasse { blocked, order, witness, rests_on_declaration, cut_short } = impasse;
     let prefix = Prefix {
         order: order.as_ref().map(|order| &*order.positions),
         witness: witness.as_ref(),
@@ -94,7 +94,14 @@ pub(crate) fn explain(
         evidence.operation = intervals[claim.culprit() as usize].operation;
     }
     set_reason(&mut evidence, reason, intervals, key);
+    if rests_on_declaration {
+        add_premise(&mut evidence);
+    }
     evidence
+}
+
+fn add_premise(evidence: &mut NonLinearizable) {
+    evidence.what = format!("{} {}", evidence.what, Finding::premise(DECLARATION));
 }
 
 /// Returns the evidence for a bad read about the blocked operation of `prefix`, which need not be
@@ -112,11 +119,16 @@ pub(super) fn explain_bad_read(
 }
 
 /// Returns evidence that only says where the violation is.
-pub(super) fn location(operations: &Operations<'_>, blocked: u32) -> NonLinearizable {
-    let ending = Ending::of(&operations.intervals, blocked);
+pub(super) fn location(operations: &Operations<'_>, impasse: &Impasse) -> NonLinearizable {
+    let ending = Ending::of(&operations.intervals, impasse.blocked);
     let headline = format!("no order explains the result of #{}", ending.operation);
     let what = format!("{}: {headline}.", Anomaly::ImpossibleResult.title());
-    NonLinearizable { headline, what, named: vec![ending.operation], ..unexplained(&ending) }
+    let mut evidence =
+        NonLinearizable { headline, what, named: vec![ending.operation], ..unexplained(&ending) };
+    if impasse.rests_on_declaration {
+        add_premise(&mut evidence);
+    }
+    evidence
 }
 
 fn unexplained(ending: &Ending) -> NonLinearizable {

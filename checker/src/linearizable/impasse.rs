@@ -21,6 +21,8 @@ pub(crate) struct Impasse {
     pub order: Option<Order>,
     /// The operations that prove the violation, if the algorithm knows them.
     pub witness: Option<Witness>,
+    /// Whether the violation is proven only if the model's values are independent, as it declares.
+    pub rests_on_declaration: bool,
     /// The pieces of evidence that are missing, with reasons.
     pub cut_short: Vec<CutShort>,
 }

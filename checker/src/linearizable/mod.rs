@@ -232,8 +232,9 @@ fn search(
         ("ordered", solved.furthest.into()),
         ("peak-bytes", solved.peak_bytes.into()),
     ]);
+    let rests_on_declaration = matches!(solved.finding, Some(Finding::Proof(_)));
     let (witness, suspects) = match solved.finding {
-        Some(Finding::Proof(positions)) => {
+        Some(Finding::Proof(positions) | Finding::Illustration(positions)) => {
             (Some(Witness { positions, claim: None }), String::new())
         }
         Some(Finding::Suspects(positions)) => {
@@ -257,6 +258,7 @@ fn search(
                 is_longest: solved.is_longest,
             }),
             witness,
+            rests_on_declaration,
             cut_short: Vec::new(),
         }),
         Found::GivenUp(exhausted)
@@ -272,6 +274,7 @@ fn search(
                 blocked,
                 order: None,
                 witness,
+                rests_on_declaration,
                 cut_short: cut_short.into(),
             })
         }

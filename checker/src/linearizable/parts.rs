@@ -263,7 +263,7 @@ impl Part<'_> {
                 }
             }
             Outcome::NonLinearizable(impasse) if context.skips_explanation => {
-                let found = location(operations, impasse.blocked);
+                let found = location(operations, &impasse);
                 let verdict = self.verdict(Validity::Invalid, found.what.clone());
                 PartitionVerdict { evidence: vec![Evidence::NonLinearizable(found)], ..verdict }
             }

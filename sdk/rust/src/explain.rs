@@ -4,16 +4,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use labrys_search::budget::Meter;
 use labrys_search::counterexample::{self, Counterexample, Violation};
-use labrys_search::{Machine, State, differing};
+use labrys_search::{Finding, Machine, State, differing};
 
-use crate::partition::{Impasse, Partition, Typed};
+use crate::partition::{DECLARATION, Impasse, Partition, Typed};
 use crate::{Model, Operation, Validity, Verdict};
 
 /// Returns the verdict for a partition that is not linearizable.
 pub(crate) fn invalid<M: Model>(
     machine: &Typed<'_, M>,
     partition: &Partition,
-    Impasse { blocked, order, proof }: Impasse,
+    Impasse { blocked, order, proof, rests_on_declaration }: Impasse,
     meter: &Meter<'_>,
 ) -> Verdict {
     let model = machine.checker.model;
@@ -54,6 +54,9 @@ pub(crate) fn invalid<M: Model>(
             text += &format!(". There is no smaller counterexample, because {exhausted}.")
         }
         Some(Ok(None)) | None => text += ".",
+    }
+    if rests_on_declaration {
+        text += &format!("\n\n{}", Finding::premise(DECLARATION));
     }
     Verdict { validity: Validity::Invalid, text, counterexample: positions }
 }

@@ -40,7 +40,12 @@ pub(crate) struct Impasse {
     pub order: Option<Vec<u32>>,
     /// The operations that prove it, if the search knows them.
     pub proof: Option<Vec<u32>>,
+    /// Whether they prove it only if the model's values are independent, as it declares.
+    pub rests_on_declaration: bool,
 }
+
+/// How a user declares that values are independent.
+pub(crate) const DECLARATION: &str = "`Hints::has_independent_values`";
 
 /// Returns the partitions, sorted by name. Fails with the reason if the history cannot be checked.
 pub(crate) fn split<M: Model>(
@@ -190,11 +195,13 @@ fn search(
     let listed = |positions: &[u32]| -> Vec<String> {
         positions.iter().map(|&at| describe(intervals[at as usize].operation as usize)).collect()
     };
+    let rests_on_declaration = matches!(solved.finding, Some(Finding::Proof(_)));
     let (proof, suspects) = match solved.finding {
-        Some(Finding::Proof(positions)) => (Some(positions), String::new()),
+        Some(Finding::Proof(positions) | Finding::Illustration(positions)) => {
+            (Some(positions), String::new())
+        }
         Some(Finding::Suspects(positions)) => {
-            let declaration = "`Hints::has_independent_values`";
-            (None, format!(". {}", Finding::suspicion(&listed(&positions), declaration)))
+            (None, format!(". {}", Finding::suspicion(&listed(&positions), DECLARATION)))
         }
         Some(Finding::Breach(positions)) => {
             return Some(Answer::Unknown(Finding::breach(&listed(&positions))));
@@ -202,7 +209,12 @@ fn search(
         None => (None, String::new()),
     };
     let impasse = |level, order| {
-        Answer::NonLinearizable(Impasse { blocked: problem.completes_at(level), order, proof })
+        Answer::NonLinearizable(Impasse {
+            blocked: problem.completes_at(level),
+            order,
+            proof,
+            rests_on_declaration,
+        })
     };
     Some(match (solved.found, solved.bound) {
         (Found::Linearization(path), _) => Answer::Linearizable(problem.order(&path)),

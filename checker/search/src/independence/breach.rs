@@ -2,7 +2,7 @@
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::{Projections, Relation};
+use super::{Projections, Relation, crowding};
 use crate::budget::{Exhausted, Meter};
 use crate::compiled::{REFUSED, StateId};
 use crate::machine::Machine;
@@ -20,12 +20,14 @@ const WIDTHS: [usize; 3] = [1, 2, 5];
 /// A projection whose optional operations lead to more states than this shows nothing.
 const STATES_LIMIT: usize = 64;
 
-/// Returns the positions of what remains of `path` without some values, up to an operation that the
-/// model then refuses. Stops sampling after `effort` units of work.
+/// Returns the positions of what remains of a legal sequence without some values, up to an
+/// operation that the model then refuses. The sequence is `path`, or one with the operations at the
+/// positions `proof`. Stops sampling `path` after `effort` units of work.
 pub(crate) fn find_breach(
     model: &dyn Machine,
     problem: &Problem,
     path: &[Taken],
+    proof: &[u32],
     meter: &Meter<'_>,
     effort: u64,
 ) -> Result<Option<Vec<u32>>, Exhausted> {
@@ -34,8 +36,10 @@ pub(crate) fn find_breach(
     let values = Values::new(model, problem, &timeline, &mut oracle)?;
     let by_position: FxHashMap<u32, Op> =
         timeline.ops.iter().map(|&op| (op.position, op)).collect();
-    let order = problem.order(path);
-    let order: Vec<Op> = order.iter().filter_map(|at| by_position.get(at).copied()).collect();
+    let ops_at = |positions: &[u32]| -> Vec<Op> {
+        positions.iter().filter_map(|at| by_position.get(at).copied()).collect()
+    };
+    let order = ops_at(&problem.order(path));
     let mut projections = Projections::new(&timeline, &values, &mut oracle);
     let spread = (0..order.len()).step_by(1 + order.len() / SAMPLES);
     let mut samples = vec![&order[..0]];
@@ -55,14 +59,14 @@ pub(crate) fn find_breach(
             return Ok(Some(refused));
         }
     }
-    Ok(None)
+    crowding::find_breach(&mut projections, &ops_at(proof), &order)
 }
 
 impl Projections<'_, '_> {
     /// Replays what remains of `order` with the `kept` values. Returns it up to the first operation
     /// that is refused. If it `is_lenient`, each operation that might or might not remain is
     /// optional.
-    fn refused(
+    pub(super) fn refused(
         &mut self,
         order: &[Op],
         kept: &FxHashSet<ValueId>,

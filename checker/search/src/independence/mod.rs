@@ -18,9 +18,11 @@
 //! - An operation of unknown outcome that is no source counts as blank.
 //! - There is no proof if one of the sources from the same period would make the rest legal.
 //!
-//! `breach` tests the declaration itself.
+//! `breach` tests the declaration itself on a legal order of the history, and `crowding` on the
+//! operations of a proof.
 
 mod breach;
+mod crowding;
 mod exhaust;
 
 use rustc_hash::FxHashSet;
@@ -61,8 +63,12 @@ pub enum Independence {
 /// intervals.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// These operations are illegal by themselves, and show a violation that is proven.
+    /// These operations are illegal by themselves. That proves a violation if the declaration is
+    /// true.
     Proof(Vec<u32>),
+    /// These operations are illegal by themselves, and show a violation that another search has
+    /// proven.
+    Illustration(Vec<u32>),
     /// These operations are illegal by themselves.
     Suspects(Vec<u32>),
     /// The declaration is false: these operations are what remains of a legal sequence, but the
@@ -81,12 +87,20 @@ impl Finding {
         )
     }
 
+    /// Returns the sentence that a verdict from a [`Finding::Proof`] must have.
+    pub fn premise(declaration: &str) -> String {
+        format!(
+            "This verdict rests on the model's declaration {declaration}, and may be wrong if a \
+             value can affect an operation that does not mention it."
+        )
+    }
+
     /// Returns the words for [`Finding::Breach`], with these descriptions of the operations.
     pub fn breach(operations: &[String]) -> String {
         format!(
             "the model declares that its values are independent, but they are not. Without the \
-             operations that mention some values, a legal order of this history becomes {}; and \
-             the model refuses the last of these. Remove the declaration",
+             operations that mention some values, a legal sequence of the history's operations \
+             becomes {}; and the model refuses the last of these. Remove the declaration",
             last_few(operations)
         )
     }

@@ -32,6 +32,12 @@ enum Kind {
     Relaxed,
     /// A queue that also tells its length.
     Sized,
+    /// A queue of this capacity, whose insertion says whether it had room.
+    Refusing(usize),
+    /// A queue of this capacity, which drops a new value silently.
+    Dropping(usize),
+    /// A queue of this capacity, which drops its oldest value.
+    Evicting(usize),
     Counter,
     /// A nondeterministic machine of four states, whose transitions are drawn from this seed.
     Random(u64),
@@ -69,6 +75,15 @@ impl Kind {
             }
             (Kind::Counter, Input::Put(value)) => silently(vec![state.iter().sum::<i64>() + value]),
             (Kind::Register, Input::Put(value)) | (_, Input::Reset(value)) => silently(vec![value]),
+            (Kind::Refusing(capacity), Input::Put(_)) if state.len() == capacity => {
+                vec![(vec![0], state.to_vec())]
+            }
+            (Kind::Dropping(capacity), Input::Put(_)) if state.len() == capacity => {
+                silently(state.to_vec())
+            }
+            (Kind::Evicting(capacity), Input::Put(value)) if state.len() == capacity => {
+                silently([&state[1..], &[value]].concat())
+            }
             (_, Input::Put(value)) => silently([state, &[value]].concat()),
             (Kind::Sized, Input::Look) => vec![(vec![-(state.len() as i64)], state.to_vec())],
             (_, Input::Look) => vec![(state.to_vec(), state.to_vec())],
@@ -371,6 +386,30 @@ fn a_false_declaration_is_refused_before_it_proves_anything() {
             let (_, finding) = machine.check(Algorithm::General, 200_000);
             assert!(matches!(finding, Some(Finding::Breach(_))), "{kind:?} {seed}: {finding:?}");
         }
+    }
+}
+
+#[test]
+fn a_queue_with_a_capacity_is_never_refuted_or_suspected_by_a_few_values() {
+    let seeds = if option_env!("TEST_FULL_SIZE").is_some() { 60 } else { 4 };
+    for bounded in [Kind::Refusing, Kind::Dropping, Kind::Evicting] {
+        let mut breaches = 0;
+        for seed in 0..seeds {
+            let kind = bounded(3 + seed as usize % 4 * 3);
+            let unknown_percent = seed as u32 % 3;
+            let history = generate(Shape { kind, unknown_percent, ..BUSY }, seed);
+            for independence in [Independence::Declared, Independence::Undeclared] {
+                let machine = Counting::new(kind, &history, independence);
+                let (verdict, finding) = machine.check(Algorithm::Guided, 60_000);
+                assert!(!matches!(verdict, Verdict::Invalid(..)), "{kind:?} {seed}: {finding:?}");
+                assert!(
+                    matches!(finding, None | Some(Finding::Breach(_))),
+                    "{kind:?} {seed}: {finding:?}"
+                );
+                breaches += usize::from(finding.is_some());
+            }
+        }
+        assert!(breaches > 0, "{:?}", bounded(0));
     }
 }
 

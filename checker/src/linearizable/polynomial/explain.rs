@@ -51,7 +51,7 @@ pub(super) fn impasse<C>(
         cut_short.push(CutShort { part: ExplanationPart::LongestLinearization, reason });
     }
     let blocked = prefixes.by_completion[shortest.completions - 1];
-    Impasse { blocked, order, witness: shortest.witness, cut_short }
+    Impasse { blocked, order, witness: shortest.witness, rests_on_declaration: false, cut_short }
 }
 
 /// A prefix that is not linearizable.

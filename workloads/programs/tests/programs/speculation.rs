@@ -65,6 +65,7 @@ fn the_declaration_turns_suspects_into_a_counterexample() {
         panic!("{invalid:?}")
     };
     assert!(proof.what.contains("poll → 7"), "{}", proof.what);
+    assert!(proof.what.contains("rests on") && proof.what.contains(DECLARED), "{}", proof.what);
     assert_eq!(proof.minimal.as_ref().unwrap().operations.len(), 3);
 }
 
