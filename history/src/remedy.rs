@@ -7,6 +7,8 @@ use crate::{OrderBy, Outcome, ReadOptions, Text, argument};
 pub enum Remedy {
     /// The field does not affect the verdict.
     IgnoreField(Text),
+    /// The field stands for this standard one.
+    Field(Text, &'static str),
     /// The field is a time in a unit that only the user knows.
     NameUnit {
         /// Its name in the file.
@@ -28,6 +30,7 @@ impl Remedy {
     pub fn argument(&self) -> String {
         match self {
             Remedy::IgnoreField(field) => argument("ignore-field", field),
+            Remedy::Field(field, standard) => argument("field", &format!("{field}={standard}")),
             Remedy::NameUnit { field, standard } => {
                 argument("field", &format!("{field}={standard}_UNIT"))
             }
@@ -45,6 +48,9 @@ impl Remedy {
         match self {
             Remedy::IgnoreField(field) => {
                 options.ignore_fields.insert(field.to_string());
+            }
+            Remedy::Field(field, standard) => {
+                options.fields.insert(field.to_string(), (*standard).to_owned());
             }
             Remedy::NameUnit { field, standard } => {
                 options.fields.insert(field.to_string(), format!("{standard}_ns"));

@@ -9,7 +9,7 @@ use anyhow::{Result, anyhow};
 use labrys_checker::transactions::Counterexample;
 use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_checker::{Budget, CheckSpec, Checker, Context, Isolation, Question};
-use labrys_history::{History, ReadError, ReadReport, Remedy};
+use labrys_history::{History, ReadError, ReadReport};
 use labrys_sanitize::text;
 
 use crate::allocator::in_use_bytes;
@@ -19,7 +19,7 @@ use crate::files::{Found, FromRun, Origin};
 use crate::infer::Suspect;
 use crate::parts::possible_parts;
 use crate::read::{Parsed, Refused, budget, memory_limit_bytes, read};
-use crate::refusal;
+use crate::refusal::{self, UnknownFields};
 
 /// The limits for checking a history at other levels. They are small, because the result is only a
 /// note and should not delay the verdict.
@@ -39,8 +39,8 @@ pub struct Check<'a> {
     pub all: bool,
     /// See [`Context::linearization`].
     pub linearization: bool,
-    /// For each history that was refused so far only for its fields, the options that ignore them.
-    pub unknown_fields: RefCell<Vec<Vec<Remedy>>>,
+    /// The fields of each history that was refused so far only for those.
+    pub unknown_fields: RefCell<Vec<UnknownFields>>,
 }
 
 /// A history with its verdict.
@@ -131,10 +131,8 @@ impl Check<'_> {
             };
             return Ok(Content::Parts(parts.iter().map(part).collect()));
         }
-        let (message, ignored) = refusal::of_reader(refused, found, spec);
-        if !ignored.is_empty() {
-            self.unknown_fields.borrow_mut().push(ignored);
-        }
+        let (message, unknown) = refusal::of_reader(refused, found, spec);
+        self.unknown_fields.borrow_mut().extend(unknown);
         Err(usage(anyhow!(message)))
     }
 
@@ -164,14 +162,26 @@ impl Check<'_> {
     }
 
     /// Returns the one command that ignores the unknown fields of all histories, if some of several
-    /// were refused for those.
-    pub fn command_past_unknown_fields(&self, is_separate: bool) -> Option<String> {
+    /// were refused for those. Further lines say what the fields may mean, once for all histories
+    /// that have the same.
+    pub fn advice_on_unknown_fields(&self, is_separate: bool) -> Option<String> {
         let mut spec = (self.spec)(CheckSpec::default());
         let refused = self.unknown_fields.borrow();
         refused.first()?;
-        refused.iter().flatten().for_each(|remedy| remedy.try_in(&mut spec.read));
+        for remedy in refused.iter().flat_map(|fields| &fields.ignoring) {
+            remedy.try_in(&mut spec.read);
+        }
         let files = quoted(self.paths) + if is_separate { " --files separate" } else { "" };
-        Some(text::line(command(&files, &spec)))
+        let command = text::line(command(&files, &spec));
+        let mut lines = vec![format!("to ignore the unknown fields of all files, run: {command}")];
+        let mut shown = Vec::new();
+        for fields in refused.iter().filter(|fields| !fields.meanings.is_empty()) {
+            if !shown.contains(&&fields.ignoring) {
+                shown.push(&fields.ignoring);
+                lines.extend_from_slice(&fields.meanings);
+            }
+        }
+        Some(lines.join("\n"))
     }
 }
 

@@ -12,6 +12,7 @@ use serde_json::value::RawValue;
 use crate::arguments::{command, files_argument, quoted};
 use crate::files::{Found, Origin};
 use crate::infer::{detect, require_parts};
+use crate::meaning::Meaning;
 use crate::outline::{Layout, Outline, shortened};
 use crate::read::Refused;
 
@@ -23,7 +24,7 @@ const MAX_TRIALS: usize = 8;
 const MAX_FIELDS: usize = 20;
 
 /// The condition under which fields may be ignored.
-const IF_NOTES: &str = "If they say nothing about what an operation does or returns";
+const IF_NOTES: &str = "If they say nothing about an operation's object, effect or result";
 
 const NEEDED: &str = concat!(
     r#"{"client": 0, "op": "get", "key": "x", "result": 7, "#,
@@ -43,9 +44,21 @@ const BLANKS: &str = r#"    history.append({
         "end": ?,     # three by "type" ("invoke", or the status) and, if known, "time"
     })"#;
 
-/// Returns the message for a file that cannot be read. If it is refused for fields that could be
-/// ignored, also returns the options that do so.
-pub fn of_reader(refused: &Refused, found: &Found, spec: &CheckSpec) -> (String, Vec<Remedy>) {
+/// The unknown fields of a file that needs nothing but to ignore them.
+pub struct UnknownFields {
+    /// The options that ignore them.
+    pub(crate) ignoring: Vec<Remedy>,
+    /// A sentence with a command for each thing that one of them may mean.
+    pub(crate) meanings: Vec<String>,
+}
+
+/// Returns the message for a file that cannot be read, and the fields for which it is refused if
+/// those could be ignored.
+pub fn of_reader(
+    refused: &Refused,
+    found: &Found,
+    spec: &CheckSpec,
+) -> (String, Option<UnknownFields>) {
     let Refused { error, input } = refused;
     let message = text::line(error);
     let with_filter = |offset| filter_advice(input, offset, found, spec);
@@ -68,6 +81,7 @@ pub fn of_reader(refused: &Refused, found: &Found, spec: &CheckSpec) -> (String,
         ReadError::Record { location, remedy: Some(remedy), .. } => {
             let trial = Trial::of(vec![remedy.clone()], input, spec);
             command_advice(&trial.remedies, found, spec)
+                + &as_lines(&trial.meanings(&trial.ignored_fields(), input, found, spec))
                 + &shown_record(input, Some(location.offset))
         }
         ReadError::Record { location, .. } | ReadError::Inconsistent { location, .. } => {
@@ -84,7 +98,7 @@ pub fn of_reader(refused: &Refused, found: &Found, spec: &CheckSpec) -> (String,
             return (message + &advice, ignored);
         }
     };
-    (message + &advice, Vec::new())
+    (message + &advice, None)
 }
 
 /// What a file needs in order to be read.
@@ -99,9 +113,7 @@ impl Trial {
     fn of(mut remedies: Vec<Remedy>, input: &Input, spec: &CheckSpec) -> Trial {
         let mut trials = 0;
         loop {
-            let mut options = spec.read.clone();
-            remedies.iter().for_each(|remedy| remedy.try_in(&mut options));
-            let error = match input.read(&options) {
+            let error = match input.read(&with_remedies(&remedies, spec)) {
                 Ok(read) => return Trial { remedies, history: with_parts(read.history, spec) },
                 Err(error) => error,
             };
@@ -119,6 +131,71 @@ impl Trial {
             remedies.append(&mut further);
         }
     }
+
+    fn ignored_fields(&self) -> BTreeSet<Text> {
+        let ignored = |remedy: &Remedy| {
+            if let Remedy::IgnoreField(field) = remedy { Some(field.clone()) } else { None }
+        };
+        self.remedies.iter().filter_map(ignored).collect()
+    }
+
+    /// Returns a sentence with a command for each part of an operation that the history lacks, and
+    /// that one of the ignored `fields` would supply. A user who saw only the command that ignores
+    /// such a field would get the verdict on another history.
+    fn meanings(
+        &self,
+        fields: &BTreeSet<Text>,
+        input: &Input,
+        found: &Found,
+        spec: &CheckSpec,
+    ) -> Vec<String> {
+        let Ok(without) = &self.history else { return Vec::new() };
+        let mut sentences = Vec::new();
+        for meaning in Meaning::ALL.into_iter().filter(|meaning| meaning.is_missing_from(without)) {
+            for field in fields.iter().take(MAX_FIELDS) {
+                let supply = |standard| self.supplying(meaning, field, standard, input, spec);
+                if let Some(remedies) = meaning.fields().iter().copied().find_map(supply) {
+                    let run = run_with(&remedies, found, spec);
+                    let field = text::line(field);
+                    sentences.push(format!("If {field} {}, {run}", meaning.condition()));
+                }
+            }
+        }
+        sentences
+    }
+
+    /// Returns the remedies with `field` read as `standard`, if it then has that `meaning`.
+    fn supplying(
+        &self,
+        meaning: Meaning,
+        field: &Text,
+        standard: &'static str,
+        input: &Input,
+        spec: &CheckSpec,
+    ) -> Option<Vec<Remedy>> {
+        let ignoring = Remedy::IgnoreField(field.clone());
+        let mut remedies = vec![Remedy::Field(field.clone(), standard)];
+        remedies.extend(self.remedies.iter().filter(|other| **other != ignoring).cloned());
+        let mut read = input.read(&with_remedies(&remedies, spec));
+        // Only the user knows what `false` means. A field that needs more means something else.
+        if let Err(ReadError::Record { remedy: Some(remedy), .. }) = &read
+            && *remedy == Remedy::Outcome("false".into(), None)
+        {
+            remedies.push(remedy.clone());
+            read = input.read(&with_remedies(&remedies, spec));
+        }
+        meaning.matters_in(&read.ok()?.history).then_some(remedies)
+    }
+}
+
+fn with_remedies(remedies: &[Remedy], spec: &CheckSpec) -> ReadOptions {
+    let mut options = spec.read.clone();
+    remedies.iter().for_each(|remedy| remedy.try_in(&mut options));
+    options
+}
+
+fn as_lines(sentences: &[String]) -> String {
+    sentences.iter().flat_map(|sentence| ["\n", sentence]).collect()
 }
 
 /// Fails if `history` is empty, or lacks a part that a built-in model needs and no option supplies.
@@ -167,21 +244,21 @@ fn command_advice(remedies: &[Remedy], found: &Found, spec: &CheckSpec) -> Strin
     format!("\nThen {run}")
 }
 
-/// Returns what the user can do about unknown `fields`, and the options that ignore them if that is
-/// enough. Only the user knows what they mean, so each command comes with its condition.
+/// Returns what the user can do about unknown `fields`, and those fields if it is enough to
+/// ignore them. Only the user knows what they mean, so each command comes with its condition.
 fn field_advice(
     fields: &BTreeSet<Text>,
     offset: usize,
     input: &Input,
     found: &Found,
     spec: &CheckSpec,
-) -> (String, Vec<Remedy>) {
+) -> (String, Option<UnknownFields>) {
     let renamings =
         fields.iter().take(MAX_FIELDS).map(|name| argument("field", &format!("{name}=FIELD")));
     let renamed = command_with(renamings, found, spec);
     let mut models: BTreeSet<&str> = fields.iter().flat_map(|path| readers_of(path)).collect();
-    let Trial { mut remedies, history } = Trial::of(ignoring(fields), input, spec);
-    let history = match history {
+    let trial = Trial::of(ignoring(fields), input, spec);
+    let history = match &trial.history {
         Ok(history) => history,
         Err(obstacle) => {
             let advice = format!(
@@ -190,30 +267,40 @@ fn field_advice(
                  run: {renamed}",
                 any_of(&models)
             );
-            return (advice + &filter_advice(input, Some(offset), found, spec), Vec::new());
+            return (advice + &filter_advice(input, Some(offset), found, spec), None);
         }
     };
     let record = shown_record(input, Some(offset));
     // The fields of a model cannot be ignored while it is the model.
     if spec.model.is_none()
-        && let Ok(CheckSpec { model: Some(detected), .. }) = detect(&history)
+        && let Ok(CheckSpec { model: Some(detected), .. }) = detect(history)
         && models.contains(&*detected)
     {
-        return (model_advice(&detected, fields, input, found, spec) + &record, Vec::new());
+        return (model_advice(&detected, fields, input, found, spec) + &record, None);
     }
-    models.retain(|model| has_functions(model, &history));
+    models.retain(|model| has_functions(model, history));
     let checked = match models.first() {
         Some(only) if models.len() == 1 => model_advice(only, fields, input, found, spec),
         Some(_) | None => any_of(&models),
     };
+    let meanings = trial.meanings(fields, input, found, spec);
+    // No option joins two fields.
+    let joining = if history.has_keys() {
+        "\nIf one names the object together with the key, as a table does, join them with a filter"
+    } else {
+        ""
+    };
     let advice = format!(
-        "\n{IF_NOTES}, {}{checked}\n\
+        "{}\n{IF_NOTES}, {}{checked}{joining}\n\
          Otherwise name them as --help or a model (docs/models.md) does: {renamed}",
-        run_with(&remedies, found, spec)
+        as_lines(&meanings),
+        run_with(&trial.remedies, found, spec)
     );
+    let mut ignoring = trial.remedies;
+    ignoring.retain(|remedy| matches!(remedy, Remedy::IgnoreField(_)));
     // Fields that a model would check are never ignored without the condition above.
-    remedies.retain(|remedy| models.is_empty() && matches!(remedy, Remedy::IgnoreField(_)));
-    (advice + &record, remedies)
+    let unknown = models.is_empty().then_some(UnknownFields { ignoring, meanings });
+    (advice + &record, unknown)
 }
 
 /// Returns the built-in models that read the field at `path`.
@@ -248,9 +335,10 @@ fn model_advice(
         fields.iter().cloned().partition(|path| readers_of(path).any(|reader| reader == model));
     let mut spec = CheckSpec { model: Some(model.to_owned()), ..spec.clone() };
     spec.read.model_fields = fields_of(model);
-    let remedies = Trial::of(ignoring(&others), input, &spec).remedies;
+    let trial = Trial::of(ignoring(&others), input, &spec);
+    let meanings = as_lines(&trial.meanings(&others, input, found, &spec));
     let read: Vec<String> = read.iter().map(text::line).collect();
-    format!("\nTo check {}, {}", read.join(", "), run_with(&remedies, found, &spec))
+    format!("\nTo check {}, {}{meanings}", read.join(", "), run_with(&trial.remedies, found, &spec))
 }
 
 /// Returns the message for a history that cannot be checked. Its text was freed before the check,

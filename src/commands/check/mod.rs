@@ -157,8 +157,8 @@ fn check_all(
     }
     if rows.len() > 1 {
         print!("{}", totals(&rows));
-        if let Some(command) = check.command_past_unknown_fields(arguments.files.is_some()) {
-            eprintln!("labrys: note: to ignore the unknown fields of all files, run: {command}");
+        if let Some(advice) = check.advice_on_unknown_fields(arguments.files.is_some()) {
+            eprintln!("labrys: note: {advice}");
         }
     }
     // This comes last, so that the verdicts are printed even if the page cannot be written.
