@@ -1,7 +1,7 @@
 //! The two fields that give the version of a file in Labrys's own format, and divide it into parts.
 //!
 //! The first event of each writer has `"labrys-history":4`. A *part* is what one recorder has
-//! written, and is a history by itself. Each event of a process's second recorder on a path has
+//! written, and is a history by itself. Each event of a test run's second recorder on a path has
 //! `"labrys-part":2`, and so on. They are fields, not lines, so that every line stays an event for
 //! the scripts of users, and files that they concatenate stay one history.
 

@@ -20,7 +20,7 @@ pub struct ReadOptions {
     /// The format; detected from the content if `None`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub format: Option<Format>,
-    /// The part to read, from 1, of a file that several recorders of one process have written.
+    /// The part to read, from 1, of a file that several recorders of a test run have written.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub part: Option<u32>,
     /// Whether values are `[key value]` pairs, as in Jepsen's independent workloads; detected from

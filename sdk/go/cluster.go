@@ -3,8 +3,10 @@ package labrys
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"net"
 	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -25,12 +27,13 @@ type Cluster struct {
 }
 
 type clusterFacts struct {
-	Test      string
-	Seed      int64
-	TimeoutMs int64 `json:"timeout_ms"`
-	nodes     map[string]*Node
-	history   *History
-	recording sync.Once
+	Test       string
+	Seed       int64
+	TimeoutMs  int64 `json:"timeout_ms"`
+	nodes      map[string]*Node
+	history    *History
+	historyErr error
+	recording  sync.Once
 }
 
 // Node describes a node. Each has one pointer, so == compares them.
@@ -138,13 +141,42 @@ func (c Cluster) Within(limit time.Duration) *Cluster {
 // Seed returns a seed for the test's random choices.
 func (c *Cluster) Seed() int64 { return c.shared.Seed }
 
-// History returns a recorder whose operations are checked at the end.
+// History returns a recorder whose operations are checked at the end. All goroutines and processes
+// of the test share it.
 func (c *Cluster) History() *History {
 	c.t.Helper()
-	var err error
-	c.shared.recording.Do(func() { c.shared.history, err = Create(os.DevNull) })
-	c.check(err)
+	c.shared.recording.Do(func() { c.shared.history, c.shared.historyErr = historyOfTest() })
+	c.check(c.shared.historyErr)
 	return c.shared.history
+}
+
+// historyOfTest opens the file to which all processes of the test append.
+func historyOfTest() (*History, error) {
+	open := func(name string) (*os.File, error) {
+		path := filepath.Join(os.Getenv("LABRYS_HISTORIES"), name)
+		return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o666)
+	}
+	file, err := open("history-of-test.jsonl")
+	if err != nil {
+		return nil, err
+	}
+	clients, err := open("history-of-test.clients")
+	if err != nil {
+		return nil, err
+	}
+	// The number of a client is the position of a byte that it appends.
+	newProcess := func() int {
+		if _, err := clients.WriteString("."); err != nil {
+			panic(err)
+		}
+		end, err := clients.Seek(0, io.SeekCurrent)
+		if err != nil {
+			panic(err)
+		}
+		return int(end - 1)
+	}
+	now := time.Now()
+	return &History{file: file, part: 1, start: now, startNs: now.UnixNano(), newProcess: newProcess}, nil
 }
 
 func namesOf(nodes []*Node) []string {

@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/big"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"reflect"
 	"regexp"
@@ -22,24 +23,28 @@ import (
 //
 // What cannot be recorded causes a panic. It also marks the file as incomplete, in case the test recovers.
 type History struct {
-	mutex             sync.Mutex // Keeps lines in event order.
-	file              io.Writer
-	part              int
-	hasEvents         bool
-	start             time.Time
-	free              []int // Idle process IDs.
-	processes         int
-	hasNamedProcesses bool
+	mutex                sync.Mutex // Keeps lines in event order.
+	file                 io.Writer
+	part                 int
+	hasEvents            bool
+	start                time.Time
+	startNs              int64      // The time that the file gives to start.
+	free                 []int      // Idle process IDs.
+	newProcess           func() int // Returns an ID that has not been used.
+	hasNumberedProcesses bool
+	hasNamedProcesses    bool
 }
 
-// Create starts a history in a file. The first one of a process replaces the file. Each further one adds a separate part, which is a
+// Create starts a history in a file. The first one of a test run replaces the file. Each further one adds a separate part, which is a
 // history by itself.
 func Create(path string) (*History, error) {
 	file, part, err := openPart(path)
 	if err != nil {
 		return nil, err
 	}
-	history := &History{file: file, part: part, start: time.Now()}
+	processes := 0
+	newProcess := func() int { processes++; return processes - 1 }
+	history := &History{file: file, part: part, start: time.Now(), newProcess: newProcess}
 	// If Labrys runs this test, it checks the copy.
 	if directory := os.Getenv("LABRYS_HISTORIES"); directory != "" {
 		second, err := os.CreateTemp(directory, "history-*.jsonl")
@@ -51,9 +56,16 @@ func Create(path string) (*History, error) {
 	return history, nil
 }
 
+// A recorder holds the lock for some milliseconds. After 10 s, it must have been killed.
+const (
+	lockAttempts = 2000
+	lockPause    = 5 * time.Millisecond
+)
+
 var (
-	partsMutex  sync.Mutex
-	partsOfPath = map[string]int{} // How many recorders this process has created for each file.
+	loadedAt      = time.Now()
+	partsMutex    sync.Mutex
+	partsOfDevice = map[string]int{} // For pipes and the like, which keep nothing.
 )
 
 // openPart opens a file for appending, and returns the number of its next part.
@@ -64,20 +76,112 @@ func openPart(path string) (*os.File, int, error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	if path, err = filepath.Abs(path); err != nil {
-		return nil, 0, err
-	}
 	// A pipe behind /dev/stdout has no real path.
 	if realPath, err := filepath.EvalSymlinks(path); err == nil {
-		path = realPath
-	}
-	if partsOfPath[path] == 0 {
-		if err := os.WriteFile(path, nil, 0o666); err != nil {
-			return nil, 0, err
+		if status, err := os.Stat(realPath); err == nil && status.Mode().IsRegular() {
+			part, err := beginPart(realPath)
+			return file, part, err
 		}
 	}
-	partsOfPath[path]++
-	return file, partsOfPath[path], nil
+	partsOfDevice[path]++
+	return file, partsOfDevice[path], nil
+}
+
+// beginPart returns the number of a new part of a regular file, and empties the file if it is from an earlier run.
+//
+// A hidden file beside the history has a line for each part, which names the run of its recorder. The history is replaced once all those
+// runs have ended. The recorders for other languages use the same file.
+func beginPart(path string) (int, error) {
+	run := thisRun()
+	register := filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".parts")
+	for attempt := 0; attempt < lockAttempts && os.IsExist(os.Mkdir(register+".lock", 0o777)); attempt++ {
+		time.Sleep(lockPause)
+	}
+	defer os.Remove(register + ".lock")
+	text, err := os.ReadFile(register)
+	if err != nil && !os.IsNotExist(err) {
+		return 0, err
+	}
+	history, err := os.Stat(path)
+	if err != nil {
+		return 0, err
+	}
+	runs := strings.FieldsFunc(string(text), func(character rune) bool { return character == '\n' })
+	// Workers that a daemon starts side by side have no run in common.
+	isKept := len(runs) > 0 && history.Size() > 0 && history.ModTime().After(loadedAt) && !history.ModTime().After(time.Now())
+	for _, other := range runs {
+		isKept = isKept || other == run || isRunning(other)
+	}
+	if !isKept {
+		if err := os.Truncate(path, 0); err != nil {
+			return 0, err
+		}
+		runs = nil
+	}
+	runs = append(runs, run)
+	return len(runs), os.WriteFile(register, []byte(strings.Join(runs, "\n")+"\n"), 0o666)
+}
+
+// thisRun names the command that Labrys runs, or else the `go test` that has started this program, or else its outermost process.
+func thisRun() string {
+	if directory := os.Getenv("LABRYS_HISTORIES"); directory != "" {
+		return "0 " + directory
+	}
+	outermost := describeProcess(os.Getpid())
+	if outermost == nil {
+		return fmt.Sprint("0 ", os.Getpid(), " ", loadedAt.UnixNano())
+	}
+	for {
+		switch parent := describeProcess(outermost.parent); {
+		case parent != nil && parent.program == outermost.program:
+			outermost = parent
+		case parent != nil && filepath.Base(parent.program) == "go":
+			return parent.name
+		default:
+			return outermost.name
+		}
+	}
+}
+
+func isRunning(run string) bool {
+	first, _, _ := strings.Cut(run, " ")
+	pid, _ := strconv.Atoi(first)
+	found := describeProcess(pid)
+	return found != nil && found.name == run
+}
+
+type systemProcess struct {
+	name    string // Its ID and its start, because an ID alone may be used again.
+	parent  int
+	program string
+}
+
+// describeProcess returns nil if the process has ended, or if that cannot be found out.
+func describeProcess(pid int) *systemProcess {
+	if pid == 0 {
+		return nil
+	}
+	described := func(start, parent, program string) *systemProcess {
+		parentID, _ := strconv.Atoi(parent)
+		return &systemProcess{fmt.Sprint(pid, " ", start), parentID, program}
+	}
+	if _, err := os.Stat("/proc/self"); err == nil {
+		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+		fields := strings.Fields(string(stat[strings.LastIndex(string(stat), ")")+1:])) // From the third on; see proc(5).
+		program, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
+		if err != nil || len(fields) < 20 {
+			return nil
+		}
+		return described(fields[19], fields[1], program)
+	}
+	ps := exec.Command("ps", "-o", "ppid=", "-o", "lstart=", "-o", "comm=", "-p", strconv.Itoa(pid))
+	ps.Env = append(os.Environ(), "LC_ALL=C")
+	printed, _ := ps.Output()
+	words := strings.Fields(string(printed))
+	if len(words) < 7 {
+		return nil
+	}
+	return described(strings.Join(words[1:6], " "), words[0], filepath.Base(words[len(words)-1]))
 }
 
 // Fields are the extra fields of an invocation. The field "process" names the client; by default, Labrys assigns numbers.
@@ -114,7 +218,7 @@ func (history *History) Begin(f string, key, value any, fields ...Fields) *Pendi
 	} else {
 		history.hasNamedProcesses = true
 	}
-	if history.hasNamedProcesses && history.processes > 0 {
+	if history.hasNamedProcesses && history.hasNumberedProcesses {
 		op.refuse("either every operation names its process, or none does")
 	}
 	op.head = `"process":` + op.encode(process) + `,"f":` + op.encode(f)
@@ -130,8 +234,8 @@ func (history *History) idleProcess() (process int) {
 		process, history.free = history.free[last], history.free[:last]
 		return process
 	}
-	history.processes++
-	return history.processes - 1
+	history.hasNumberedProcesses = true
+	return history.newProcess()
 }
 
 // Set adds an extra field to the result. Call it before Ok, Fail or Unknown.
@@ -248,7 +352,7 @@ func (history *History) write(members string) {
 		members += `,"labrys-history":2`
 	}
 	history.hasEvents = true
-	if _, err := fmt.Fprintf(history.file, "{\"time_ns\":%d,%s}\n", time.Since(history.start).Nanoseconds(), members); err != nil {
+	if _, err := fmt.Fprintf(history.file, "{\"time_ns\":%d,%s}\n", history.startNs+time.Since(history.start).Nanoseconds(), members); err != nil {
 		panic(err)
 	}
 }

@@ -61,6 +61,7 @@ public final class HistoryTest {
             if (found != code) throw new AssertionError(what + ": exit code " + found + " instead of " + code);
         } finally {
             Files.delete(file);
+            Files.delete(file.resolveSibling("." + file.getFileName() + ".parts"));
         }
     }
 

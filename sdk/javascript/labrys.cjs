@@ -2,19 +2,25 @@
 "use strict";
 
 const fs = require("node:fs");
+const { basename, dirname, join } = require("node:path");
 
 const RESERVED = ["index", "time_ns", "process", "kind", "f", "key", "value", "error", "labrys-history", "labrys-part"];
 const COUNTER_UPDATE = /^(add|incr|increment|decr|decrement)$/i;
 const MAX_DEPTH = 100;
 const HALF_OF_A_PAIR = /\p{Surrogate}/gu;
 
-// How many recorders this process has created for each file. Test runners such as Jest load this module again for each test file, with new
-// globals, but all of those share `fs`.
-const partsOfPath = (fs[Symbol.for("labrys.parts")] ??= new Map());
+// A recorder holds the lock for some milliseconds. After 10 s, it must have been killed.
+const LOCK_ATTEMPTS = 2000;
+const LOCK_PAUSE_MS = 5;
+const LOADED_AT = Date.now();
+
+// How many recorders this process has created for each pipe or device. Test runners such as Jest load this module again for each test
+// file, with new globals, but all of those share `fs`.
+const partsOfDevice = (fs[Symbol.for("labrys.parts")] ??= new Map());
 
 // Records operations to a file. Events are written unbuffered, so a process crash loses none.
 //
-// The first recorder of a process replaces the file. Each further one adds a separate part, which is a history by itself.
+// The first recorder of a test run replaces the file. Each further one adds a separate part, which is a history by itself.
 //
 // What cannot be recorded throws a TypeError. It also marks the file as incomplete, in case the test catches that error.
 class History {
@@ -28,9 +34,7 @@ class History {
   constructor(path) {
     fs.appendFileSync(path, "");
     const realPath = fs.realpathSync(path);
-    const part = (partsOfPath.get(realPath) ?? 0) + 1;
-    partsOfPath.set(realPath, part);
-    if (part === 1) fs.writeFileSync(path, "");
+    const part = beginPart(realPath);
     this.#part = part > 1 ? `,"labrys-part":${part}` : "";
     this.#paths = [realPath];
     // If Labrys runs this test, it checks the copy.
@@ -105,6 +109,74 @@ class History {
       this.#write(`"$lost":${encode(message)}`);
       throw new TypeError(message);
     }
+  }
+}
+
+// Returns the number of a new part of the file at the real `path`. Empties the file if it is from an earlier run.
+//
+// A hidden file beside the history has a line for each part, which names the run of its recorder. The history is replaced once all those
+// runs have ended. The recorders for other languages use the same file.
+function beginPart(path) {
+  if (!fs.statSync(path, { throwIfNoEntry: false })?.isFile()) {
+    partsOfDevice.set(path, (partsOfDevice.get(path) ?? 0) + 1);
+    return partsOfDevice.get(path);
+  }
+  const run = thisRun();
+  const register = join(dirname(path), `.${basename(path)}.parts`);
+  lock(`${register}.lock`);
+  try {
+    let runs = fs.readFileSync(register, { encoding: "utf8", flag: "a+" }).split("\n").slice(0, -1);
+    const { size, mtimeMs } = fs.statSync(path);
+    // Workers that a daemon starts side by side have no run in common.
+    const hasChangedMeanwhile = runs.length > 0 && size > 0 && LOADED_AT + 1 < mtimeMs && mtimeMs <= Date.now() + 1;
+    const isRunning = (other) => describeProcess(Number.parseInt(other))?.name === other;
+    if (!(runs.includes(run) || hasChangedMeanwhile || [...new Set(runs)].some(isRunning))) {
+      fs.truncateSync(path);
+      fs.truncateSync(register);
+      runs = [];
+    }
+    fs.appendFileSync(register, `${run}\n`);
+    return runs.length + 1;
+  } finally {
+    fs.rmdirSync(`${register}.lock`);
+  }
+}
+
+function lock(directory) {
+  for (let attempt = 0; attempt < LOCK_ATTEMPTS; attempt++) {
+    try {
+      return fs.mkdirSync(directory);
+    } catch (error) {
+      if (error.code !== "EEXIST") throw error;
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, LOCK_PAUSE_MS);
+    }
+  }
+}
+
+// Names the command that Labrys runs, or else the outermost process of this program, such as the `node --test` that has started a file.
+function thisRun() {
+  if (process.env.LABRYS_HISTORIES) return `0 ${process.env.LABRYS_HISTORIES}`;
+  let outermost = describeProcess(process.pid);
+  if (!outermost) return `0 ${process.pid} ${performance.timeOrigin}`;
+  for (let parent; (parent = describeProcess(outermost.parent))?.program === outermost.program; ) outermost = parent;
+  return outermost.name;
+}
+
+// Returns nothing if the process has ended, or if that cannot be found out. The name has its start, because an ID may be used again.
+function describeProcess(pid) {
+  if (!pid) return undefined;
+  try {
+    if (fs.existsSync("/proc/self")) {
+      const stat = fs.readFileSync(`/proc/${pid}/stat`, "utf8");
+      const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" "); // From the third on; see proc(5).
+      return { name: `${pid} ${fields[19]}`, parent: Number(fields[1]), program: fs.readlinkSync(`/proc/${pid}/exe`) };
+    }
+    const columns = ["-o", "ppid=", "-o", "lstart=", "-o", "comm=", "-p", String(pid)];
+    const printed = require("node:child_process").execFileSync("ps", columns, { encoding: "utf8", env: { ...process.env, LC_ALL: "C" } });
+    const words = printed.trim().split(/\s+/);
+    return { name: `${pid} ${words.slice(1, 6).join(" ")}`, parent: Number(words[0]), program: basename(words.at(-1)) };
+  } catch {
+    return undefined;
   }
 }
 

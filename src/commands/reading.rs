@@ -34,7 +34,7 @@ pub struct Reading {
     /// two orders give different verdicts, the result is unknown [default: check both ways]
     #[arg(long, value_name = "record|time", value_parser = order, hide_short_help = true)]
     order_by: Option<OrderBy>,
-    /// Read only this part of a file to which several recorders of one process have written,
+    /// Read only this part of a file to which several recorders of a test run have written,
     /// counting from 1 [default: check each part]
     #[arg(long, value_name = "NUMBER", hide_short_help = true)]
     part: Option<u32>,

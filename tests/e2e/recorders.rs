@@ -106,6 +106,58 @@ fn javascript_records_the_scenario() {
     records_the_scenario("node $SDK/javascript/scenario.cjs", &REFUSED_WITHOUT_TYPES);
 }
 
+/// Runs `tests` twice. Their processes record three parts, and the first has a stale read unless
+/// `$RESULT` is 2. `$WORKERS` is the directory of the programs.
+fn keeps_all_parts_of_one_run(set_up: &str, tests: &str) {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let run = |line: &str| run(directory, &format!("WORKERS=$SDK/../tests/e2e/recorders; {line}"));
+    run(set_up);
+    for (result, code, totals) in [(1, INVALID, "2 valid, 1 invalid"), (2, 0, "3 valid, 0 invalid")]
+    {
+        run(&format!("RESULT={result} {tests}"));
+        crate::common::run(directory, "check history.jsonl --initial nil")
+            .expect_code(code)
+            .expect_words(&[&format!("{totals}, 0 unknown, 0 not checked")]);
+    }
+}
+
+#[requires("python3")]
+#[test]
+fn python_keeps_what_other_processes_of_the_run_have_recorded() {
+    keeps_all_parts_of_one_run("true", "PYTHONPATH=$SDK/python python3 $WORKERS/workers.py");
+}
+
+#[requires("go")]
+#[test]
+fn go_keeps_what_other_processes_of_the_run_have_recorded() {
+    let module = "github.com/labrys-rs/labrys/sdk/go";
+    let set_up = format!(
+        "for name in a b c; do mkdir $name && cp $WORKERS/workers_test.go $name; done && \
+         go mod init workers && go mod edit -replace {module}=$SDK/go && GOPROXY=off go mod tidy"
+    );
+    keeps_all_parts_of_one_run(&set_up, "go test -vet=off -count=1 -p 1 ./...");
+}
+
+#[requires("javac")]
+#[test]
+fn java_keeps_what_other_processes_of_the_run_have_recorded() {
+    let set_up = "javac -d . $SDK/java/labrys/History.java $WORKERS/Workers.java";
+    keeps_all_parts_of_one_run(set_up, "java Workers");
+}
+
+#[requires("node")]
+#[test]
+fn javascript_keeps_what_other_processes_of_the_run_have_recorded() {
+    let set_up = "for name in a b c; do cp $WORKERS/workers.cjs $name.test.cjs; done";
+    for concurrency in [1, 3] {
+        keeps_all_parts_of_one_run(
+            set_up,
+            &format!("node --test --test-concurrency={concurrency}"),
+        );
+    }
+}
+
 #[requires("python3")]
 #[test]
 fn the_library_for_python_passes_its_tests() {

@@ -6,17 +6,24 @@ import java.io.File;
 import java.io.FileOutputStream;
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.lang.management.ManagementFactory;
 import java.lang.reflect.Array;
 import java.math.BigInteger;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.FileAlreadyExistsException;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.util.ArrayDeque;
+import java.util.ArrayList;
 import java.util.Collection;
 import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.TreeMap;
+import java.util.concurrent.locks.LockSupport;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
@@ -33,8 +40,6 @@ public final class History {
         Set.of(Boolean.class, Byte.class, Short.class, Integer.class, Long.class, BigInteger.class);
     private static final Pattern COUNTER_UPDATE = Pattern.compile("(?i)add|incr|increment|decr|decrement");
     private static final int MAX_DEPTH = 100;
-    /** How many recorders this process has created for each file. */
-    private static final Map<String, Integer> PARTS_OF_PATH = new HashMap<>();
 
     private final FileOutputStream file;
     private final int part;
@@ -47,13 +52,10 @@ public final class History {
     private int processes;
     private boolean hasNamedProcesses;
 
-    /** The first history of a process replaces the file. Each further one adds a separate part, which is a history by itself. */
+    /** The first history of a test run replaces the file. Each further one adds a separate part, which is a history by itself. */
     public History(String path) throws IOException {
-        synchronized (PARTS_OF_PATH) {
-            file = new FileOutputStream(path, true);
-            part = PARTS_OF_PATH.merge(new File(path).getCanonicalPath(), 1, Integer::sum);
-            if (part == 1) new FileOutputStream(path).close();
-        }
+        file = new FileOutputStream(path, true);
+        part = Parts.begin(new File(path).getCanonicalFile().toPath());
         String directory = System.getenv("LABRYS_HISTORIES");
         copy = directory == null ? null : new FileOutputStream(File.createTempFile("history-", ".jsonl", new File(directory)));
     }
@@ -161,6 +163,98 @@ public final class History {
             String message = wellFormed("cannot record " + f + ": " + problem);
             write("\"$lost\":" + json(message, 0));
             return new IllegalArgumentException(message);
+        }
+    }
+
+    /**
+     * Gives each recorder of a test run its own part of a file, in whichever process it is.
+     *
+     * <p>A hidden file beside the history has a line for each part, which names the run of its recorder. The history is replaced once all
+     * those runs have ended. The recorders for other languages use the same file.
+     */
+    private static final class Parts {
+        /** A recorder holds the lock for some milliseconds. After 10 s, it must have been killed. */
+        private static final int LOCK_ATTEMPTS = 2000;
+        private static final long LOCK_PAUSE_NS = 5_000_000;
+        /** For pipes and the like, which keep nothing. */
+        private static final Map<Path, Integer> OF_DEVICE = new HashMap<>();
+
+        /** Returns the number of a new part of the file at a real path. Empties the file if it is from an earlier run. */
+        static synchronized int begin(Path path) throws IOException {
+            if (!Files.isRegularFile(path)) return OF_DEVICE.merge(path, 1, Integer::sum);
+            String run = thisRun();
+            Path register = path.resolveSibling("." + path.getFileName() + ".parts");
+            Path lock = Path.of(register + ".lock");
+            for (int attempt = 0; attempt < LOCK_ATTEMPTS; attempt++) {
+                try {
+                    Files.createDirectory(lock);
+                    break;
+                } catch (FileAlreadyExistsException held) {
+                    LockSupport.parkNanos(LOCK_PAUSE_NS);
+                }
+            }
+            try {
+                List<String> runs = new ArrayList<>(Files.exists(register) ? Files.readAllLines(register) : List.of());
+                if (runs.isEmpty() || !(runs.contains(run) || hasChangedMeanwhile(path) || runs.stream().anyMatch(Parts::isRunning))) {
+                    new FileOutputStream(path.toFile()).close();
+                    runs.clear();
+                }
+                runs.add(run);
+                Files.writeString(register, String.join("\n", runs) + "\n");
+                return runs.size();
+            } finally {
+                Files.deleteIfExists(lock);
+            }
+        }
+
+        /** Workers that a daemon starts side by side have no run in common. */
+        private static boolean hasChangedMeanwhile(Path path) throws IOException {
+            long changedAt = Files.getLastModifiedTime(path).toMillis();
+            long startedAt = ManagementFactory.getRuntimeMXBean().getStartTime();
+            return Files.size(path) > 0 && startedAt < changedAt && changedAt <= System.currentTimeMillis();
+        }
+
+        /** Names the command that Labrys runs, or else the outermost process of this program, such as the Maven that has forked it. */
+        private static String thisRun() {
+            String directory = System.getenv("LABRYS_HISTORIES");
+            if (directory != null) return "0 " + directory;
+            ProcessHandle outermost = ProcessHandle.current();
+            // Gradle's daemon serves many runs.
+            if (System.getProperty("org.gradle.test.worker") != null) return nameOf(outermost);
+            Optional<ProcessHandle> parent = outermost.parent();
+            if (System.getProperty("sun.java.command", "").matches("(?s).*(surefirebooter|surefire\\.booter).*")) {
+                // Maven starts a fork through a shell, and may itself run on another JDK.
+                if (parent.filter(Parts::isJava).isEmpty()) parent = parent.flatMap(ProcessHandle::parent);
+                return nameOf(parent.filter(Parts::isJava).orElse(outermost));
+            }
+            Optional<String> program = outermost.info().command();
+            while (program.isPresent() && parent.isPresent() && parent.get().info().command().equals(program)) {
+                outermost = parent.get();
+                parent = outermost.parent();
+            }
+            return nameOf(outermost);
+        }
+
+        private static boolean isJava(ProcessHandle process) {
+            return process.info().command().filter(command -> command.matches(".*[/\\\\]java(\\.exe)?")).isPresent();
+        }
+
+        private static boolean isRunning(String run) {
+            String pid = run.split(" ")[0];
+            Optional<ProcessHandle> process = pid.matches("[1-9][0-9]{0,9}") ? ProcessHandle.of(Long.parseLong(pid)) : Optional.empty();
+            // A process that has ended has no command, even if nobody has waited for it.
+            return process.filter(found -> found.info().command().isPresent() && nameOf(found).equals(run)).isPresent();
+        }
+
+        /** Returns the ID and the start of a process, because an ID alone may be used again. */
+        private static String nameOf(ProcessHandle process) {
+            try {
+                String stat = new String(Files.readAllBytes(Path.of("/proc/" + process.pid() + "/stat")), StandardCharsets.ISO_8859_1);
+                String[] fields = stat.substring(stat.lastIndexOf(')') + 2).split(" "); // From the third on; see proc(5).
+                return process.pid() + " " + fields[19];
+            } catch (IOException notLinux) {
+                return process.pid() + " " + process.info().startInstant().map(Object::toString).orElse("");
+            }
         }
     }
 

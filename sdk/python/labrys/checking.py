@@ -60,7 +60,7 @@ def check(history: History | str | os.PathLike[str] | Iterable[Op | dict[str, An
     with tempfile.TemporaryDirectory(prefix="labrys-", dir=parent) as directory, contextlib.ExitStack() as stack:
         if isinstance(history, (History, str, os.PathLike)):
             path = history.path if isinstance(history, History) else os.path.abspath(history)
-            if isinstance(history, History) and history._shares_file():
+            if isinstance(history, History):
                 options = {"part": history.part, **options}
         else:
             path = os.path.join(directory, "history")

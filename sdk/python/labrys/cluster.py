@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import os
 import time
 
-from .recorder import History
+from .recorder import History, history_of_test
 
 TYPE_CHECKING = False  # Importing `typing` would slow down the start of every client and model.
 if TYPE_CHECKING:
@@ -178,7 +177,6 @@ class Cluster:
         self._exchange = exchange
         self._is_fault = is_fault
         self._endings: list[Callable[[], object]] = []
-        self._history: History | None = None
         greeting = self._call("hello", protocol=PROTOCOL)
         self._test: str = greeting["test"]
         self._timeout: float = greeting["timeout_ms"] / 1000
@@ -332,9 +330,7 @@ class Cluster:
 
     @property
     def history(self) -> History:
-        """In a test, a recorder whose operations are checked at the end."""
+        """In a test, a recorder whose operations are checked at the end. All threads and processes of the test share it."""
         if self._is_fault:
             raise ClusterError("only a test can record operations. Those of a campaign come from its workload")
-        if self._history is None:
-            self._history = History(os.devnull)
-        return self._history
+        return history_of_test()

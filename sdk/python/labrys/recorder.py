@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import math
 import os
@@ -9,17 +10,21 @@ import threading
 import time
 import weakref
 
+from . import parts
+
 TYPE_CHECKING = False  # Importing `typing` would slow down the start of every client and model.
 if TYPE_CHECKING:
-    from typing import Any, NoReturn
+    from typing import IO, Any, NoReturn
 
 _RESERVED = frozenset("index time_ns process kind f key value error labrys-history labrys-part".split())
 _COUNTER_UPDATES = ("add", "increment", "incr", "decrement", "decr")
 _MAX_DEPTH = 100
 _UNSET: Any = object()
 _quote = json.encoder.encode_basestring  # What `json.dumps` calls for a string, after it has built an encoder.
-_parts_of_path: dict[str, int] = {}  # How many recorders this process has created for each file.
-_parts_lock = threading.Lock()
+_VERSION = ',"labrys-history":2'
+_histories: weakref.WeakSet[History] = weakref.WeakSet()
+_histories_lock = threading.RLock()
+_held_for_fork: list[History] = []
 
 
 def encode(value: Any, depth: int = 0) -> str:
@@ -61,29 +66,33 @@ def encode_fields(fields: dict[str, Any]) -> str:
 class History:
     """Records operations to a file. Events are written at once, so a process crash loses none.
 
-    The first recorder of a process replaces the file. Each further one adds a separate part, whose number is `part`.
+    The first recorder of a test run replaces the file. Each further one adds a separate part, whose number is `part`. Threads and forked
+    processes can share a recorder.
 
     What cannot be recorded raises `TypeError`. It also marks the file as incomplete, in case the test catches that exception.
     """
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self.path = os.path.abspath(path)
-        with _parts_lock:
-            self._files = [open(path, "ab", buffering=0)]
-            real_path = os.path.realpath(path)
-            self.part = _parts_of_path[real_path] = _parts_of_path.get(real_path, 0) + 1
-            if self.part == 1 and os.path.isfile(path):
-                self._files[0].truncate(0)
-        self._version = ',"labrys-history":2'  # Only the first event has it.
+        files = [open(path, "ab", buffering=0)]
+        self.part = parts.begin(os.path.realpath(path))
         if "LABRYS_HISTORIES" in os.environ:  # Labrys runs this test, and checks the copy.
-            self._files.append(open(os.path.join(os.environ["LABRYS_HISTORIES"], f"history-{os.urandom(6).hex()}.jsonl"), "xb", buffering=0))
-        for file in self._files:
+            files.append(open(os.path.join(os.environ["LABRYS_HISTORIES"], f"history-{os.urandom(6).hex()}.jsonl"), "xb", buffering=0))
+        self._begin(files, _Counters(), time.monotonic_ns())
+
+    def _begin(self, files: list[IO[bytes]], counters: _Counters, start_ns: int) -> None:
+        self._files = files
+        for file in files:
             weakref.finalize(self, file.close)
+        self._counters = counters
         self._lock = threading.RLock()
-        self._start = time.monotonic_ns()
-        self._processes = 0
+        self._start = start_ns
+        self._has_events = False
+        self._has_numbered_processes = False
         self._has_named_processes = False
         self._thread = _Thread()
+        with _histories_lock:
+            _histories.add(self)
 
     def operation(self, f: str, key: Any = None, value: Any = None, *, process: int | str | None = None, **fields: Any) -> Operation:
         """Records the invocation of `f`, and returns a context manager that records its completion.
@@ -92,28 +101,140 @@ class History:
         """
         return Operation(_Call(self, f, key, value, process, fields))
 
-    def _shares_file(self) -> bool:
-        return _parts_of_path.get(os.path.realpath(self.path), 1) > 1
-
     def _assign(self, named: int | str | None) -> int | str:
         with self._lock:
             self._has_named_processes |= named is not None
-            if named is None and not self._thread.free:
-                self._thread.free.append(self._processes)
-                self._processes += 1
-            if self._has_named_processes and self._processes:
+            self._has_numbered_processes |= named is None
+            if self._has_named_processes and self._has_numbered_processes:
                 raise ValueError("either every operation names its process, or none does")
-            return self._thread.free.pop() if named is None else named
+            if named is not None:
+                return named
+            if self._thread.free:
+                return self._thread.free.pop()
+            with self._counters as counters:
+                return counters.take(_Counters.CLIENTS)
 
     def _write(self, members: str) -> None:
-        with self._lock:  # Keeps lines in event order.
+        with self._lock, self._counters as counters:  # Keeps lines in event order.
             part = f',"labrys-part":{self.part}' if self.part > 1 else ""
-            line = f'{{"time_ns":{time.monotonic_ns() - self._start},{members}{part}{self._version}}}\n'.encode()
-            self._version = ""
+            is_first = not self._has_events and counters.take(_Counters.WRITERS) == 0
+            self._has_events = True
+            line = f'{{"time_ns":{time.monotonic_ns() - self._start},{members}{part}{_VERSION if is_first else ""}}}\n'.encode()
             for file in self._files:
                 written = file.write(line)
                 while written < len(line):
                     written += file.write(line[written:])
+
+
+class _HistoryOfTest(History):
+    """The history of a cluster test. All its processes append to one file, however they were started."""
+
+    def __init__(self) -> None:
+        name = os.path.join(os.environ["LABRYS_HISTORIES"], "history-of-test")
+        self.path, self.part = name + ".jsonl", 1
+        counters = open(os.open(name + ".counters", os.O_RDWR | os.O_CREAT, 0o666), "r+b", buffering=0)
+        self._begin([open(self.path, "ab", buffering=0)], _SharedCounters(counters), 0)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return history_of_test, ()
+
+
+_history_of_test: History | None = None
+
+
+def history_of_test() -> History:
+    """Returns the recorder of the cluster test to which this process belongs."""
+    global _history_of_test
+    with _histories_lock:
+        if _history_of_test is None:
+            _history_of_test = _HistoryOfTest()
+        return _history_of_test
+
+
+class _Counters:
+    """The counters of a history that one process records. Use them in a `with` block, and under the history's lock."""
+
+    CLIENTS = 0
+    WRITERS = 1  # The processes that have written an event.
+
+    def __init__(self) -> None:
+        self._counts = [0, 0]
+
+    def __enter__(self) -> _Counters:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        pass
+
+    def take(self, counter: int) -> int:
+        """Increments a counter, and returns what it was before."""
+        self._counts[counter] += 1
+        return self._counts[counter] - 1
+
+    def shared(self) -> _Counters:
+        """Returns the same counts in a form that a forked process shares."""
+        import tempfile
+
+        file = tempfile.TemporaryFile(buffering=0)
+        file.write(b"".join(count.to_bytes(8, "big") for count in self._counts))
+        return _SharedCounters(file)
+
+
+class _SharedCounters(_Counters):
+    """Counters in a file, which a `with` block locks against other processes. The lock ends with its process."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        import fcntl
+
+        self._fcntl = fcntl
+        self._descriptor = file.fileno()
+        weakref.finalize(self, file.close).atexit = False
+
+    def __enter__(self) -> _Counters:
+        while True:
+            try:
+                self._fcntl.lockf(self._descriptor, self._fcntl.LOCK_EX)
+                return self
+            except OSError as error:
+                # The kernel ignores threads, so it sees a deadlock if two processes use two histories.
+                if error.errno != errno.EDEADLK:
+                    raise
+
+    def __exit__(self, *_: object) -> None:
+        self._fcntl.lockf(self._descriptor, self._fcntl.LOCK_UN)
+
+    def take(self, counter: int) -> int:
+        count = int.from_bytes(os.pread(self._descriptor, 8, 8 * counter), "big")
+        os.pwrite(self._descriptor, (count + 1).to_bytes(8, "big"), 8 * counter)
+        return count
+
+    def shared(self) -> _Counters:
+        return self
+
+
+def _prepare_fork() -> None:
+    """Takes all locks, because a thread that held one would not exist in the child."""
+    _histories_lock.acquire()
+    for history in list(_histories):
+        history._lock.acquire()
+        _held_for_fork.append(history)
+        history._counters = history._counters.shared()
+
+
+def _resume_parent() -> None:
+    while _held_for_fork:
+        _held_for_fork.pop()._lock.release()
+    _histories_lock.release()
+
+
+def _resume_child() -> None:
+    for history in _held_for_fork:
+        history._thread = _Thread()  # The parent goes on to use its idle process IDs.
+    _resume_parent()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_prepare_fork, after_in_parent=_resume_parent, after_in_child=_resume_child)
 
 
 class _Thread(threading.local):

@@ -27,12 +27,13 @@ pub use process::{Program, ProgramError};
 pub use workload::Session;
 
 /// The files of the Python package `labrys`, for client programs on machines without the wheel.
-pub const PYTHON_PACKAGE: [(&str, &str); 8] = [
+pub const PYTHON_PACKAGE: [(&str, &str); 9] = [
     ("__init__.py", include_str!("../../../sdk/python/labrys/__init__.py")),
     ("checking.py", include_str!("../../../sdk/python/labrys/checking.py")),
     ("clients.py", include_str!("../../../sdk/python/labrys/clients.py")),
     ("cluster.py", include_str!("../../../sdk/python/labrys/cluster.py")),
     ("faults.py", include_str!("../../../sdk/python/labrys/faults.py")),
+    ("parts.py", include_str!("../../../sdk/python/labrys/parts.py")),
     ("program.py", process::PYTHON_HOST),
     ("pytest_plugin.py", include_str!("../../../sdk/python/labrys/pytest_plugin.py")),
     ("recorder.py", include_str!("../../../sdk/python/labrys/recorder.py")),

@@ -2,34 +2,65 @@
 
 use std::fmt::Display;
 use std::fs::File;
-use std::io::Write as _;
+use std::io::{self, Seek as _, Write as _};
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::Cluster;
 
+/// The history of a test. All its processes append to one file, because they are clients of the
+/// same cluster.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// Created with the first event, because a test without operations has no history to check.
-    file: Option<(File, Instant)>,
+    /// Opened with the first event, because a test without operations has no history to check.
+    file: Option<Opened>,
     idle_processes: Vec<u64>,
-    processes: u64,
+    /// The ID of the operating system's process to which those belong. A forked child has another.
+    owner: u32,
+}
+
+#[derive(Debug)]
+struct Opened {
+    file: File,
+    at: Instant,
+    /// The same moment on a clock that other processes can read too.
+    since_epoch: Duration,
 }
 
 impl History {
     fn write(&mut self, mut event: Value) {
-        let (file, start) = self.file.get_or_insert_with(|| {
+        let Opened { file, at, since_epoch } = self.file.get_or_insert_with(|| {
             event["labrys-history"] = json!(2);
-            let directory = std::env::var_os("LABRYS_HISTORIES").expect("a run sets it");
-            let file = File::create(Path::new(&directory).join("history-of-test.jsonl"));
-            (file.expect("creating the history"), Instant::now())
+            let file = open("history-of-test.jsonl").expect("creating the history");
+            let since_epoch = UNIX_EPOCH.elapsed().expect("it is after 1970");
+            Opened { file, at: Instant::now(), since_epoch }
         });
-        event["time_ns"] = json!(start.elapsed().as_nanos() as u64);
+        event["time_ns"] = json!((*since_epoch + at.elapsed()).as_nanos() as u64);
         file.write_all(format!("{event}\n").as_bytes()).expect("writing the history");
     }
+
+    fn idle_process(&mut self) -> u64 {
+        if self.owner != std::process::id() {
+            self.owner = std::process::id();
+            self.idle_processes.clear();
+        }
+        self.idle_processes.pop().unwrap_or_else(|| new_process().expect("numbering a client"))
+    }
+}
+
+/// Returns a number that no other client of the test has: the position of a byte that it appends.
+fn new_process() -> io::Result<u64> {
+    let mut clients = open("history-of-test.clients")?;
+    clients.write_all(b".")?;
+    Ok(clients.stream_position()? - 1)
+}
+
+fn open(name: &str) -> io::Result<File> {
+    let directory = std::env::var_os("LABRYS_HISTORIES").expect("a run sets it");
+    File::options().append(true).create(true).open(Path::new(&directory).join(name))
 }
 
 /// An operation in flight. If it is dropped, its outcome is unknown.
@@ -47,8 +78,7 @@ impl Cluster {
     pub fn operation(&self, f: &str, key: impl Serialize, value: impl Serialize) -> Pending<'_> {
         let mut invocation = json!({"kind": "invoke", "f": f, "key": key, "value": value});
         let mut history = self.history.lock().expect("an earlier event was lost");
-        let process = history.idle_processes.pop().unwrap_or(history.processes);
-        history.processes = history.processes.max(process + 1);
+        let process = history.idle_process();
         invocation["process"] = json!(process);
         history.write(invocation.clone());
         Pending { cluster: self, invocation, process }
