@@ -14,6 +14,7 @@ import (
 	"runtime/debug"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -94,8 +95,15 @@ func nextRunName(t *testing.T) string {
 	return fmt.Sprintf("%s (%d)", t.Name(), earlier.(int)+1)
 }
 
+// isInBody is 1 while this process executes the body of a test.
+var isInBody int32
+
 func runInside(t *testing.T, name string, body func(c *Cluster)) {
 	t.Helper()
+	if atomic.LoadInt32(&isInBody) == 1 {
+		// The outer process never sees this call, so no run would be for it.
+		t.Fatal("labrys: Run cannot be called inside another. In a subtest, use c.In(t)")
+	}
 	c := connect(t)
 	if c.shared.Test != name {
 		return // Another run is for this call.
@@ -111,7 +119,9 @@ func runInside(t *testing.T, name string, body func(c *Cluster)) {
 		}
 		c.call("finish", ending, nil)
 	})
+	atomic.StoreInt32(&isInBody, 1)
 	defer func() {
+		atomic.StoreInt32(&isInBody, 0)
 		if problem := recover(); problem != nil {
 			t.Fatalf("panic: %v\n%s", problem, debug.Stack())
 		}

@@ -3,6 +3,7 @@
 //!
 //! The runners inherit `LABRYS_SEEDS`, so the slow tests can run the table with many seeds.
 
+mod inner;
 mod outside;
 mod project;
 mod scenarios;

@@ -30,10 +30,13 @@ _STDERR = pytest.StashKey[int]()
 _parsers: list[pytest.Parser] = []
 """The last one knows the defaults of this session's options."""
 
+_HAS_CLUSTER = pytest.StashKey[bool]()
+"""Set once the test in the inner pytest has got its cluster."""
+
 # These options choose tests and report on them, which is the job of the outer pytest. Leaving them out also keeps the inner one the
-# same however a test was selected, so that a failing seed fails again.
+# same however a test was selected, so that a failing seed fails again. `-k` and `-m` are passed on, because hooks skip tests by them.
 _OUTER_OPTIONS = frozenset(
-    """file_or_dir keyword markexpr deselect ignore ignore_glob maxfail lf failedfirst newfirst stepwise stepwise_skip cacheclear
+    """file_or_dir deselect ignore ignore_glob maxfail lf failedfirst newfirst stepwise stepwise_skip cacheclear
     verbose quiet color reportchars no_header no_summary durations xmlpath junitprefix capture plugins inifilename rootdir basetemp
     log_file numprocesses maxprocesses dist distload tx loadgroup cov_source cov_report reruns timeout htmlpath report_log
     labrys_sim labrys_seed labrys_seeds labrys_options override_ini""".split()  # noqa: SIM905
@@ -85,6 +88,7 @@ def cluster(request: pytest.FixtureRequest) -> Cluster:
     if not SOCKET:
         pytest.fail('the fixture `cluster` needs a system. Add @pytest.mark.labrys(system="...") to the test', pytrace=False)
     cluster = Cluster(_exchange)
+    request.config.stash[_HAS_CLUSTER] = True
     # Shows where a test hangs, before Labrys kills it.
     faulthandler.dump_traceback_later(cluster._time_limit * 0.7, file=request.config.stash[_STDERR])
     return cluster
@@ -96,6 +100,7 @@ class _Inner:
     def __init__(self) -> None:
         self._reports: list[dict[str, Any]] = []
         self._failure: dict[str, str] | None = None
+        self._exit_reason: str | None = None
 
     @pytest.hookimpl(hookwrapper=True, tryfirst=True)
     def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> Iterator[None]:
@@ -109,10 +114,16 @@ class _Inner:
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._reports.append(self._config.hook.pytest_report_to_serializable(config=self._config, report=report))
+        if report.failed:  # The teardown may hang, or end the process.
+            self._finish()
 
-    def pytest_itemcollected(self, item: pytest.Item) -> None:
-        # The outer pytest has decided to run it, by variables that the simulator may lack.
-        for node in item.listchain():
+    @pytest.hookimpl(hookwrapper=True, tryfirst=True)
+    def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> Iterator[None]:
+        # The outer pytest has decided to run it, by options and variables that this one may lack.
+        selected = items[:]
+        yield
+        items[:] = items or selected
+        for node in (node for item in items for node in item.listchain()):
             node.own_markers[:] = [mark for mark in node.own_markers if mark.name not in ("skip", "skipif")]
 
     def pytest_sessionstart(self, session: pytest.Session) -> None:
@@ -124,21 +135,23 @@ class _Inner:
 
     def pytest_keyboard_interrupt(self, excinfo: pytest.ExceptionInfo[BaseException]) -> None:
         # `pytest.exit`, or `q` in the debugger.
-        reason = str(getattr(excinfo.value, "msg", "interrupted"))
-        _exchange({"call": "finish", "failure": {"error": "Exit", "message": reason}, "report": reason})
-        self._reports.clear()
+        self._exit_reason = str(getattr(excinfo.value, "msg", "interrupted"))
+        self._failure = self._failure or {"error": "Exit", "message": self._exit_reason}
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_report_teststatus(self, report: pytest.TestReport) -> tuple[str, str, str]:
         return "", "", ""
 
     def pytest_sessionfinish(self) -> None:
-        if self._reports:
-            reports = json.loads(json.dumps(self._reports, default=repr))
-            _exchange({"call": "finish", "failure": self._failure, "report": reports})
+        if self._reports or self._exit_reason is not None:
+            self._finish()
         # What remains to be printed is the summary of a session that the user has not started.
         sys.stdout.flush()
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
+
+    def _finish(self) -> None:
+        report = {"reports": self._reports, "exit_reason": self._exit_reason, "has_cluster": _HAS_CLUSTER in self._config.stash}
+        _exchange({"call": "finish", "failure": self._failure, "report": json.loads(json.dumps(report, default=repr))})
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -147,46 +160,74 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
         return None
     hook = item.ihook
     hook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
-    reports = _reports_of(item)
+    reports, exit_reason = _reports_of(item)
     # The fixtures of earlier tests end here, if the next test is outside their scope.
     ending = pytest.CallInfo.from_call(lambda: item.session._setupstate.teardown_exact(nextitem), "teardown")
-    if ending.excinfo is not None:
-        reports[-1] = pytest.TestReport.from_item_and_call(item, ending)
+    has_teardown = bool(reports) and reports[-1].when == "teardown"
+    if ending.excinfo is not None and has_teardown and not reports[-1].failed:
+        reports.pop()
+    if ending.excinfo is not None or (reports and not has_teardown):
+        reports.append(pytest.TestReport.from_item_and_call(item, ending))
     for report in reports:
         hook.pytest_runtest_logreport(report=report)
     hook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
+    if exit_reason is not None:
+        pytest.exit(exit_reason)
     return True
 
 
-def _reports_of(item: pytest.Item) -> list[pytest.TestReport]:
-    """Runs a test in Labrys, and returns the reports of its set-up, its call and its teardown."""
+def _reports_of(item: pytest.Item) -> tuple[list[pytest.TestReport], str | None]:
+    """Runs a test in Labrys. Returns the reports of its set-up, its call and its teardown, and the reason if it has ended the session."""
     from _pytest.skipping import evaluate_skip_marks
-
-    def own_report(when: Any, outcome: Any, text: Any = None) -> pytest.TestReport:
-        return pytest.TestReport(item.nodeid, item.location, dict.fromkeys(item.keywords, 1), outcome, text, when)
-
-    def without_test(outcome: str, text: Any) -> list[pytest.TestReport]:
-        return [own_report("setup", "passed"), own_report("call", outcome, text), own_report("teardown", "passed")]
 
     try:
         skip = evaluate_skip_marks(item)
         if skip:
-            return without_test("skipped", (str(item.path), (item.location[1] or 0) + 1, skip.reason))
+            return _without_test(item, "skipped", (str(item.path), (item.location[1] or 0) + 1, skip.reason)), None
         result = _run(item)
     except (Error, TypeError, pytest.fail.Exception) as error:
-        return without_test("failed", str(error))
-    if isinstance(result["report"], str):
-        pytest.exit(result["report"])
-    config = item.config
-    reports = [config.hook.pytest_report_from_serializable(config=config, data=data) for data in result["report"] or []]
-    if not reports:
-        return without_test("failed", "\n".join(filter(None, [result["message"], result["output"]])))
-    for report in reports:
-        report.nodeid, report.location = item.nodeid, item.location
-        if config.option.capture == "no" and report.when == "teardown":
-            print(report.capstdout + report.capstderr, end="")
-        if report.skipped and isinstance(report.longrepr, list):
-            report.longrepr = tuple(report.longrepr)  # JSON has no tuples.
+        return _without_test(item, "failed", str(error)), None
+    inner = result["report"] or {"reports": [], "exit_reason": None}
+    reports = [_restored(item, data) for data in inner["reports"]]
+    if inner["exit_reason"] is not None:
+        return (reports if any(report.failed for report in reports) else []), inner["exit_reason"]
+    if all(report.passed and report.when != "call" for report in reports):
+        message = result["message"] or "labrys: the test has not run to its end on the cluster"
+        return _without_test(item, "failed", "\n".join(filter(None, [message, result["output"]]))), None
+    if result["passed"] and reports[0].skipped and not inner["has_cluster"] and not _is_skipped_here(item):
+        reason = reports[0].longrepr[2] if isinstance(reports[0].longrepr, tuple) else reports[0].longrepr
+        advice = "If that depends on a variable, name it in the description's `pass-environment`"
+        return _without_test(item, "failed", f"labrys: the test has not run, because it is skipped only on the cluster ({reason}). {advice}"), None
+    return _with_findings(reports, result), None
+
+
+def _without_test(item: pytest.Item, outcome: str, text: Any) -> list[pytest.TestReport]:
+    def report(when: Any, outcome: Any, text: Any = None) -> pytest.TestReport:
+        return pytest.TestReport(item.nodeid, item.location, dict.fromkeys(item.keywords, 1), outcome, text, when)
+
+    return [report("setup", "passed"), report("call", outcome, text), report("teardown", "passed")]
+
+
+def _restored(item: pytest.Item, data: dict[str, Any]) -> pytest.TestReport:
+    """Returns a report of the inner pytest as one of `item`."""
+    report: pytest.TestReport = item.config.hook.pytest_report_from_serializable(config=item.config, data=data)
+    report.nodeid, report.location = item.nodeid, item.location
+    if item.config.option.capture == "no" and report.when == "teardown":
+        print(report.capstdout + report.capstderr, end="")
+    if report.skipped and isinstance(report.longrepr, list):
+        report.longrepr = tuple(report.longrepr)  # JSON has no tuples.
+    return report
+
+
+def _is_skipped_here(item: pytest.Item) -> bool:
+    """Returns whether a hook or a fixture skips the test in this pytest too. Its set-up ends at the fixture `cluster` at the latest."""
+    from _pytest.runner import call_and_report
+
+    return call_and_report(item, "setup", log=False).skipped
+
+
+def _with_findings(reports: list[Any], result: dict[str, Any]) -> list[pytest.TestReport]:
+    """Adds what Labrys has found to the reports of a test."""
     if result["passed"]:
         return reports
     failed = next((report for report in reports if report.failed), None)
@@ -218,11 +259,13 @@ def _run(item: pytest.Item) -> dict[str, Any]:
     environment = {**os.environ, **{name: value for name, value in switches.items() if value is not None}}
     # `-s` must not change the course of a simulated test.
     capture_method = config.option.capture if environment.get("LABRYS_SIM", "") in ("", "0") else "fd"
+    expressions = {"-k": config.option.keyword, "-m": config.option.markexpr}
+    selection = [word for flag, expression in expressions.items() if expression for word in (flag, expression)]
     request = {
         "protocol": PROTOCOL,
         "name": item.nodeid,
         "command": _inner_command(config, test_from(config.rootpath), capture_method),
-        "repeat": ["pytest", test_from(config.invocation_params.dir)],
+        "repeat": ["pytest", test_from(config.invocation_params.dir), *selection],
         "options": options,
         "is_live": has_terminal,
         "is_debugged": bool(is_debugged),

@@ -147,7 +147,7 @@ impl Session<'_> {
                 self.wait(until, control.timeout(timeout_ms)).map(json)
             }
             Call::Finish(finish) => {
-                *lock(&self.scope.finish) = Some(finish);
+                lock(&self.scope.finish).get_or_insert_default().update(finish);
                 Ok(serde_json::Value::Null)
             }
         }

@@ -160,6 +160,17 @@ pub struct Finish {
     pub report: serde_json::Value,
 }
 
+impl Finish {
+    /// Takes up a `later` call, which cannot erase a failure or replace the first one.
+    pub(super) fn update(&mut self, later: Finish) {
+        if self.failure.is_none() {
+            *self = later;
+        } else if later.failure.is_some() {
+            self.report = later.report;
+        }
+    }
+}
+
 /// Why a test has failed.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

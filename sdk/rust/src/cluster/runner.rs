@@ -6,6 +6,7 @@ use std::io::{self, BufRead as _, BufReader};
 use std::panic::{self, AssertUnwindSafe, Location};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{env, thread};
 
 use serde::{Deserialize, Serialize};
@@ -61,6 +62,9 @@ impl Drop for ExitWithThread {
     }
 }
 
+/// Whether this process executes the body of a test.
+static IS_IN_BODY: AtomicBool = AtomicBool::new(false);
+
 thread_local! {
     /// How often the test on this thread has called `run`.
     static RUNS: Cell<u32> = const { Cell::new(0) };
@@ -92,8 +96,8 @@ impl Test {
     /// this test again. The code after this call does not see what `body` assigns to variables.
     ///
     /// # Panics
-    /// If `body` fails, Labrys finds a violation, or the cluster cannot be started. So give
-    /// `#[should_panic]` the `expected` message.
+    /// If `body` fails, or Labrys finds a violation. Also if `body` has not run, as when the
+    /// cluster cannot be started, except in a `#[should_panic]` test, which fails by returning.
     #[track_caller]
     pub fn run(self, body: impl FnOnce(&Cluster) -> Result<(), Failure>) {
         let thread = thread::current();
@@ -107,7 +111,7 @@ impl Test {
         }
         let outcome = match self.run_outside(test, &name) {
             Ok(outcome) => outcome,
-            Err(error) => panic!("labrys: {error}"),
+            Err(error) => return fail_without_running(test, &format!("labrys: {error}")),
         };
         if !outcome.was_live {
             show(outcome.output.as_bytes());
@@ -118,9 +122,12 @@ impl Test {
                 // The output has the panic's message already, and this does not print it again.
                 panic::resume_unwind(Box::new(failure));
             }
-            _ if !outcome.passed => panic!("{}", outcome.message),
-            Some(Report { failure: None }) => {}
-            None => panic!("labrys: the test has not reached this call when it ran again"),
+            Some(Report { failure: None }) => assert!(outcome.passed, "{}", outcome.message),
+            None if outcome.passed => fail_without_running(
+                test,
+                "labrys: the test has not finished this call when it ran again",
+            ),
+            None => fail_without_running(test, &outcome.message),
         }
     }
 
@@ -153,6 +160,32 @@ impl Test {
     }
 }
 
+/// Fails a test whose body has not run to its end. A panic would make it pass if it expects one.
+#[track_caller]
+fn fail_without_running(test: &str, message: &str) {
+    assert!(expects_panic(test), "{message}");
+    eprintln!("{message}");
+}
+
+/// Returns whether libtest says that `test` has `#[should_panic]`. Any other runner says no.
+fn expects_panic(test: &str) -> bool {
+    // A runner that ignores its arguments would start itself for ever.
+    if env::args().any(|argument| argument == "--list") {
+        return false;
+    }
+    let is_listed = |filters: &[&str]| {
+        let mut list = Command::new(env::current_exe().ok()?);
+        list.args([test, "--exact", "--include-ignored", "--list"]).args(filters);
+        // Without this variable, a stable libtest refuses the only flag that tells.
+        let listed = list.env("RUSTC_BOOTSTRAP", "1").stdin(Stdio::null()).output().ok()?;
+        let line = format!("{test}: test");
+        let has_line = String::from_utf8_lossy(&listed.stdout).lines().any(|other| other == line);
+        listed.status.success().then_some(has_line)
+    };
+    is_listed(&[]) == Some(true)
+        && is_listed(&["-Zunstable-options", "--exclude-should-panic"]) == Some(false)
+}
+
 /// Prints the output of the inner process. libtest captures that, unless it has `--nocapture`.
 fn show(output: impl io::Read) {
     let lines = BufReader::new(output).split(b'\n').map_while(Result::ok);
@@ -162,10 +195,13 @@ fn show(output: impl io::Read) {
 }
 
 fn run_inside(socket: PathBuf, name: &str, body: impl FnOnce(&Cluster) -> Result<(), Failure>) {
+    // The outer process never sees such a call, so no run would be for it.
+    assert!(!IS_IN_BODY.load(Ordering::Relaxed), "labrys: `run` cannot be called inside another");
     let cluster = Cluster::connect(socket).unwrap_or_else(|error| panic!("labrys: {error}"));
     if cluster.greeting.test != name {
         return; // Another run is for this call.
     }
+    IS_IN_BODY.store(true, Ordering::Relaxed);
     let failure = match panic::catch_unwind(AssertUnwindSafe(|| body(&cluster))) {
         Ok(Ok(())) => None,
         Ok(Err(Failure(message))) => {
