@@ -62,11 +62,11 @@ fn main() {
         Some("best") => Algorithm::BestFirst,
         Some("plain") => Algorithm::Plain,
         Some("guided") => Algorithm::Guided,
-        Some("sweep") => Algorithm::Sweep,
+        Some("merged") => Algorithm::Merged,
         Some("depth") => Algorithm::DepthFirst,
         Some("breadth") => Algorithm::BreadthFirst,
         Some(other) => {
-            panic!("{other}: auto, general, best, plain, guided, sweep, depth or breadth")
+            panic!("{other}: auto, general, best, plain, guided, merged, depth or breadth")
         }
     };
     let mut number =

@@ -52,6 +52,6 @@ pub use labrys_search::budget::Budget;
 pub use linearizable::Linearizable;
 pub use linearizable::removal::Removal;
 pub use types::checker::{CheckError, Checker, Context};
-pub use types::class::{Class, Role};
+pub use types::class::{Class, ClassCall};
 pub use types::model::{Meaning, Model, ModelError};
 pub use types::spec::CheckSpec;

@@ -1,6 +1,6 @@
 //! The two fields that give the version of a file in Labrys's own format, and divide it into parts.
 //!
-//! The first event of each writer has `"labrys-history":4`. A *part* is what one recorder has
+//! The first event of each writer has `"labrys-history":5`. A *part* is what one recorder has
 //! written, and is a history by itself. Each event of a test run's second recorder on a path has
 //! `"labrys-part":2`, and so on. They are fields, not lines, so that every line stays an event for
 //! the scripts of users, and files that they concatenate stay one history.
@@ -15,7 +15,7 @@ use crate::document::{Document, Span, is_blank};
 
 /// The newest version of the format, which Labrys writes. Versions 3 and 4 only add to the events
 /// of its own runs, so the recorders of the SDKs write version 2.
-pub const VERSION: u32 = 4;
+pub const VERSION: u32 = 5;
 
 pub(crate) const VERSION_FIELD: &str = "labrys-history";
 pub(crate) const PART_FIELD: &str = "labrys-part";

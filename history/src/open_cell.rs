@@ -1,6 +1,6 @@
 //! [`OpenCell`]: the end of a file that may have been cut off without becoming malformed.
 
-use crate::record::Role;
+use crate::record::FieldKind;
 
 /// The last cell of a table, or the last word of a log, if no line break follows it. Its writer may
 /// have been killed before the rest, so `1` may be the beginning of `17`.
@@ -45,21 +45,27 @@ pub enum Column {
 
 impl Column {
     /// Returns `None` for a role whose cell cannot remove a violation by growing.
-    pub(crate) fn of(role: Role) -> Option<Column> {
+    pub(crate) fn of(role: FieldKind) -> Option<Column> {
         Some(match role {
-            Role::Process => Column::Client,
-            Role::F => Column::Function,
-            Role::Key => Column::Key,
-            Role::Value | Role::Expected | Role::New | Role::From | Role::To | Role::Amount => {
-                Column::Value
-            }
-            Role::Result => Column::Result,
-            Role::Type | Role::Status | Role::Error | Role::Ok | Role::Found | Role::Unknown => {
-                Column::Outcome
-            }
-            Role::End | Role::Duration | Role::Time => Column::End,
+            FieldKind::Process => Column::Client,
+            FieldKind::F => Column::Function,
+            FieldKind::Key => Column::Key,
+            FieldKind::Value
+            | FieldKind::Expected
+            | FieldKind::New
+            | FieldKind::From
+            | FieldKind::To
+            | FieldKind::Amount => Column::Value,
+            FieldKind::Result => Column::Result,
+            FieldKind::Type
+            | FieldKind::Status
+            | FieldKind::Error
+            | FieldKind::Ok
+            | FieldKind::Found
+            | FieldKind::Unknown => Column::Outcome,
+            FieldKind::End | FieldKind::Duration | FieldKind::Time => Column::End,
             // A later start only leaves the operation less time.
-            Role::Start | Role::Index | Role::Node => return None,
+            FieldKind::Start | FieldKind::Index | FieldKind::Node => return None,
         })
     }
 }

@@ -12,7 +12,7 @@ use crate::describe::display_name;
 use crate::excerpt::Interval;
 use crate::facts::Facts;
 use crate::faults::{Family, Fault, Leader};
-use crate::roles::{Leadership, Roles};
+use crate::roles::{Leadership, Leaderships};
 
 /// Maximum number of nodes. An operation on a node beyond this limit is shown as if its node were
 /// unknown.
@@ -298,7 +298,8 @@ impl Nodes {
 
     fn add_leaders(&mut self, facts: &Facts<'_>) {
         let mut led = BTreeSet::new();
-        let Roles { mut leaderships, doubts } = Roles::of(facts.inputs.history, facts.end_ns);
+        let Leaderships { mut leaderships, doubts } =
+            Leaderships::of(facts.inputs.history, facts.end_ns);
         if leaderships.is_empty() {
             // Without samples of the roles, each leadership is assumed to last until the next.
             let leaders = self.successors(&facts.leaders);

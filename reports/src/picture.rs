@@ -36,9 +36,9 @@ const NOTES_SHOWN: usize = 6;
 /// Number of final linearization steps that are labelled with their position.
 const NUMBERED_STEPS: u64 = 40;
 
-/// An operation's role in the violation.
+/// How an operation is marked in the violation.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Role {
+enum Mark {
     /// Its completion ends the shortest non-linearizable prefix, or it is part of the evidence for
     /// a violated invariant or an anomaly.
     Offending,
@@ -67,7 +67,7 @@ impl Scale {
 /// An operation's bar, in pixels.
 struct Bar<'a> {
     operation: &'a Operation<'a>,
-    role: Role,
+    role: Mark,
     x: f64,
     y: f64,
     width: f64,
@@ -77,10 +77,10 @@ impl Bar<'_> {
     fn classes(&self) -> String {
         let outcome = ["lt-ok", "lt-fail", "lt-info"][outcome_index(self.operation)];
         let role = match self.role {
-            Role::Offending => "lt-unplaceable",
-            Role::Candidate => "lt-candidate",
-            Role::Step(_) => "lt-step",
-            Role::Context => "lt-context",
+            Mark::Offending => "lt-unplaceable",
+            Mark::Candidate => "lt-candidate",
+            Mark::Step(_) => "lt-step",
+            Mark::Context => "lt-context",
         };
         format!("{outcome} {role}")
     }
@@ -93,7 +93,7 @@ struct Scene<'a> {
     /// The first violated invariant or anomaly, if the report leads with it.
     statement: Option<&'a Statement<'a>>,
     /// Positions of operations with their roles, by lane.
-    lanes: BTreeMap<u32, Vec<(usize, Role)>>,
+    lanes: BTreeMap<u32, Vec<(usize, Mark)>>,
     faults: Vec<&'a Fault>,
 }
 
@@ -120,16 +120,16 @@ pub(crate) fn svg(facts: &Facts<'_>) -> String {
     };
     let mut roles = violation.map(|violation| roles(facts, violation)).unwrap_or_default();
     roles.extend(statement.iter().flat_map(|statement| &statement.proof.operations).map(|shown| {
-        (shown.position, if shown.part == Part::Context { Role::Context } else { Role::Offending })
+        (shown.position, if shown.part == Part::Context { Mark::Context } else { Mark::Offending })
     }));
     let invoked_before = |time_ns| {
         facts.operations.partition_point(|operation| operation.invoke_time_ns() < time_ns)
     };
     let is_crowded = statement.is_some()
         && invoked_before(scale.to_ns) - invoked_before(scale.from_ns) > 4 * OPERATIONS_SHOWN;
-    let mut lanes: BTreeMap<u32, Vec<(usize, Role)>> = BTreeMap::new();
+    let mut lanes: BTreeMap<u32, Vec<(usize, Mark)>> = BTreeMap::new();
     for (position, operation) in facts.operations.iter().enumerate() {
-        let role = roles.get(&position).copied().unwrap_or(Role::Context);
+        let role = roles.get(&position).copied().unwrap_or(Mark::Context);
         if is_shown(operation, role, violation, scale)
             && (!is_crowded || roles.contains_key(&position))
         {
@@ -157,31 +157,31 @@ fn beginning_ns(facts: &Facts<'_>) -> u64 {
     facts.operations.get(OPERATIONS_SHOWN).map_or(facts.end_ns.max(1), Operation::invoke_time_ns)
 }
 
-fn roles(facts: &Facts<'_>, violation: &Violation<'_>) -> FxHashMap<usize, Role> {
+fn roles(facts: &Facts<'_>, violation: &Violation<'_>) -> FxHashMap<usize, Mark> {
     let mut roles = FxHashMap::default();
     let proof = violation.proof;
     for (number, step) in (1..).zip(&proof.longest_linearization) {
         if let Some(position) = find(&facts.operations, step.operation) {
-            roles.insert(position, Role::Step(proof.omitted_steps.saturating_add(number)));
+            roles.insert(position, Mark::Step(proof.omitted_steps.saturating_add(number)));
         }
     }
     for candidate in &proof.candidates {
         if let Some(position) = find(&facts.operations, candidate.operation) {
-            roles.insert(position, Role::Candidate);
+            roles.insert(position, Mark::Candidate);
         }
     }
     for shown in &violation.shown.operations {
-        roles.entry(shown.position).or_insert(Role::Offending);
+        roles.entry(shown.position).or_insert(Mark::Offending);
     }
     if let Some(position) = violation.operation {
-        roles.insert(position, Role::Offending);
+        roles.insert(position, Mark::Offending);
     }
     roles
 }
 
 fn is_shown(
     operation: &Operation,
-    role: Role,
+    role: Mark,
     violation: Option<&Violation<'_>>,
     scale: Scale,
 ) -> bool {
@@ -189,7 +189,7 @@ fn is_shown(
         return false;
     }
     let end_ns = operation.completion().time_ns().unwrap_or(u64::MAX);
-    let overlaps = end_ns >= scale.from_ns || (operation.is_unknown() && role != Role::Context);
+    let overlaps = end_ns >= scale.from_ns || (operation.is_unknown() && role != Mark::Context);
     let key = violation.and_then(|violation| violation.key.as_ref());
     overlaps && key.is_none_or(|key| operation.key().is_some_and(|own| display_key(own) == *key))
 }
@@ -366,8 +366,8 @@ impl Scene<'_> {
 
     /// Lays out a lane's bars. An operation with an unknown outcome extends to the next operation,
     /// or to the right edge.
-    fn bars(&self, operations: &[(usize, Role)], y: f64) -> Vec<Bar<'_>> {
-        let bar = |(number, (position, role)): (usize, &(usize, Role))| {
+    fn bars(&self, operations: &[(usize, Mark)], y: f64) -> Vec<Bar<'_>> {
+        let bar = |(number, (position, role)): (usize, &(usize, Mark))| {
             let operation = &self.facts.operations[*position];
             let x = self.scale.x(operation.invoke_time_ns());
             let next = operations
@@ -407,32 +407,32 @@ impl Scene<'_> {
         html! {
             @if fits {
                 text.lt-label x=(px(bar.x + 6.0)) y=(px(bar.y + 14.0)) { (label) }
-            } @else if matches!(bar.role, Role::Offending) {
+            } @else if matches!(bar.role, Mark::Offending) {
                 text.lt-label.lt-halo x=(px(bar.x + bar.width + 4.0)) y=(px(bar.y + 14.0)) {
                     (label)
                 }
             }
             @match bar.role {
-                Role::Offending => text.lt-badge x=(px(bar.x)) y=(above) {
+                Mark::Offending => text.lt-badge x=(px(bar.x)) y=(above) {
                     @if !is_innocent { "✗ " }
                     "#" (bar.operation.invoke_index())
                 },
-                Role::Candidate if bar.operation.invoke_time_ns() >= self.scale.from_ns => {
+                Mark::Candidate if bar.operation.invoke_time_ns() >= self.scale.from_ns => {
                     text.lt-number x=(px(bar.x + 1.0)) y=(above) {
                         "#" (bar.operation.invoke_index())
                     }
                 },
-                Role::Step(number) if is_recent(number) && bar.width > 9.0 => {
+                Mark::Step(number) if is_recent(number) && bar.width > 9.0 => {
                     text.lt-number x=(px(bar.x + 1.0)) y=(above) { (number) }
                 },
-                Role::Candidate | Role::Step(_) | Role::Context => {},
+                Mark::Candidate | Mark::Step(_) | Mark::Context => {},
             }
         }
     }
 
     /// Names the candidates that were invoked before the window, whose bars may not be visible.
     fn earlier_candidates(&self, bars: &[Bar<'_>], y: f64) -> Html {
-        let candidates = bars.iter().filter(|bar| bar.role == Role::Candidate);
+        let candidates = bars.iter().filter(|bar| bar.role == Mark::Candidate);
         let numbers: Vec<String> = candidates
             .map(|bar| bar.operation)
             .filter(|operation| operation.invoke_time_ns() < self.scale.from_ns)
@@ -447,14 +447,14 @@ impl Scene<'_> {
         }
     }
 
-    fn tooltip(&self, operation: &Operation, role: Role) -> String {
+    fn tooltip(&self, operation: &Operation, role: Mark) -> String {
         let end = self.facts.times.end(operation.completion());
         let role = match role {
-            Role::Offending if self.statement.is_some() => "; part of the violation".to_owned(),
-            Role::Offending => "; cannot be linearized".to_owned(),
-            Role::Candidate => "; in flight, does not help".to_owned(),
-            Role::Step(number) => format!("; position {number} in the linearization"),
-            Role::Context => String::new(),
+            Mark::Offending if self.statement.is_some() => "; part of the violation".to_owned(),
+            Mark::Offending => "; cannot be linearized".to_owned(),
+            Mark::Candidate => "; in flight, does not help".to_owned(),
+            Mark::Step(number) => format!("; position {number} in the linearization"),
+            Mark::Context => String::new(),
         };
         let caption = shortened(&describe::sentence(operation), 120);
         let begin = self.facts.times.time(operation.invoke_time_ns());

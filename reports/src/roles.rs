@@ -35,16 +35,16 @@ impl Leadership {
 
 /// A node has a role only between two samples that agree, and that are close or have a term.
 #[derive(Debug, Default)]
-pub(crate) struct Roles {
+pub(crate) struct Leaderships {
     pub leaderships: Vec<Leadership>,
     /// The nodes and periods between two other samples.
     pub doubts: Vec<(String, Interval)>,
 }
 
-impl Roles {
+impl Leaderships {
     /// Reads the `role` events of a history that ends at `end_ns`.
-    pub fn of(history: &History, end_ns: u64) -> Roles {
-        let mut roles = Roles::default();
+    pub fn of(history: &History, end_ns: u64) -> Leaderships {
+        let mut roles = Leaderships::default();
         let mut current: BTreeMap<String, Leader> = BTreeMap::new();
         for (event, seen) in observations(history) {
             let Observation::Role { node, leads, term, ages_ms } = seen else { continue };

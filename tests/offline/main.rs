@@ -8,6 +8,8 @@ mod convert;
 mod doubts;
 #[cfg(target_os = "linux")]
 mod limits;
+#[cfg(target_os = "linux")]
+mod option_sources;
 mod own_files;
 mod parts;
 mod tables;

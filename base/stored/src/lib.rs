@@ -72,7 +72,7 @@ impl Format {
             Format::Verdict => 3,
             Format::Gate => 3,
             Format::Progress => 4,
-            Format::Journal => 3,
+            Format::Journal => 4,
             Format::Attempts => 1,
         }
     }

@@ -79,9 +79,9 @@ pub fn of_reader(
         | ReadError::UnmatchedParts { .. } => String::new(),
         ReadError::UnknownFormat { .. } => with_filter(None),
         ReadError::Record { location, remedy: Some(remedy), .. } => {
-            let trial = Trial::of(vec![remedy.clone()], input, spec);
-            command_advice(&trial.remedies, found, spec)
-                + &as_lines(&trial.meanings(&trial.ignored_fields(), input, found, spec))
+            let repair = Repair::of(vec![remedy.clone()], input, spec);
+            command_advice(&repair.remedies, found, spec)
+                + &as_lines(&repair.meanings(&repair.ignored_fields(), input, found, spec))
                 + &shown_record(input, Some(location.offset))
         }
         ReadError::Record { location, .. } | ReadError::Inconsistent { location, .. } => {
@@ -102,19 +102,19 @@ pub fn of_reader(
 }
 
 /// What a file needs in order to be read.
-struct Trial {
+struct Repair {
     remedies: Vec<Remedy>,
     /// What is read with those, or why it is still refused.
     history: Result<History, String>,
 }
 
-impl Trial {
+impl Repair {
     /// Reads `input` with `remedies`, and adds those of further refusals.
-    fn of(mut remedies: Vec<Remedy>, input: &Input, spec: &CheckSpec) -> Trial {
+    fn of(mut remedies: Vec<Remedy>, input: &Input, spec: &CheckSpec) -> Repair {
         let mut trials = 0;
         loop {
             let error = match input.read(&with_remedies(&remedies, spec)) {
-                Ok(read) => return Trial { remedies, history: with_parts(read.history, spec) },
+                Ok(read) => return Repair { remedies, history: with_parts(read.history, spec) },
                 Err(error) => error,
             };
             let mut further = match &error {
@@ -126,7 +126,7 @@ impl Trial {
             further.retain(|remedy| !remedies.contains(remedy));
             trials += 1;
             if further.is_empty() || trials == MAX_TRIALS {
-                return Trial { remedies, history: Err(text::line(error)) };
+                return Repair { remedies, history: Err(text::line(error)) };
             }
             remedies.append(&mut further);
         }
@@ -257,8 +257,8 @@ fn field_advice(
         fields.iter().take(MAX_FIELDS).map(|name| argument("field", &format!("{name}=FIELD")));
     let renamed = command_with(renamings, found, spec);
     let mut models: BTreeSet<&str> = fields.iter().flat_map(|path| readers_of(path)).collect();
-    let trial = Trial::of(ignoring(fields), input, spec);
-    let history = match &trial.history {
+    let repair = Repair::of(ignoring(fields), input, spec);
+    let history = match &repair.history {
         Ok(history) => history,
         Err(obstacle) => {
             let advice = format!(
@@ -283,7 +283,7 @@ fn field_advice(
         Some(only) if models.len() == 1 => model_advice(only, fields, input, found, spec),
         Some(_) | None => any_of(&models),
     };
-    let meanings = trial.meanings(fields, input, found, spec);
+    let meanings = repair.meanings(fields, input, found, spec);
     // No option joins two fields.
     let joining = if history.has_keys() {
         "\nIf one names the object together with the key, as a table does, join them with a filter"
@@ -294,9 +294,9 @@ fn field_advice(
         "{}\n{IF_NOTES}, {}{checked}{joining}\n\
          Otherwise name them as --help or a model (docs/models.md) does: {renamed}",
         as_lines(&meanings),
-        run_with(&trial.remedies, found, spec)
+        run_with(&repair.remedies, found, spec)
     );
-    let mut ignoring = trial.remedies;
+    let mut ignoring = repair.remedies;
     ignoring.retain(|remedy| matches!(remedy, Remedy::IgnoreField(_)));
     // Fields that a model would check are never ignored without the condition above.
     let unknown = models.is_empty().then_some(UnknownFields { ignoring, meanings });
@@ -335,10 +335,14 @@ fn model_advice(
         fields.iter().cloned().partition(|path| readers_of(path).any(|reader| reader == model));
     let mut spec = CheckSpec { model: Some(model.to_owned()), ..spec.clone() };
     spec.read.model_fields = fields_of(model);
-    let trial = Trial::of(ignoring(&others), input, &spec);
-    let meanings = as_lines(&trial.meanings(&others, input, found, &spec));
+    let repair = Repair::of(ignoring(&others), input, &spec);
+    let meanings = as_lines(&repair.meanings(&others, input, found, &spec));
     let read: Vec<String> = read.iter().map(text::line).collect();
-    format!("\nTo check {}, {}{meanings}", read.join(", "), run_with(&trial.remedies, found, &spec))
+    format!(
+        "\nTo check {}, {}{meanings}",
+        read.join(", "),
+        run_with(&repair.remedies, found, &spec)
+    )
 }
 
 /// Returns the message for a history that cannot be checked. Its text was freed before the check,

@@ -4,10 +4,10 @@ use crate::best_first::BestFirst;
 use crate::budget::{Account, Exhausted, Meter};
 use crate::guided;
 use crate::machine::Machine;
+use crate::merged::MergedSearch;
 use crate::plain::Plain;
 use crate::problem::Problem;
 use crate::search::{Found, Taken};
-use crate::sweep::Sweep;
 
 /// A search that can be paused.
 pub(crate) trait Rival {
@@ -45,7 +45,7 @@ pub(crate) enum Kind {
     Plain,
     BestFirst,
     Guided,
-    Sweep,
+    Merged,
 }
 
 impl Kind {
@@ -55,7 +55,7 @@ impl Kind {
             Kind::Plain => "plain",
             Kind::BestFirst => "best-first",
             Kind::Guided => "guided",
-            Kind::Sweep => "sweep",
+            Kind::Merged => "merged",
         }
     }
 
@@ -70,7 +70,7 @@ impl Kind {
             Kind::Plain => Box::new(Plain::new(model, problem, meter)),
             Kind::BestFirst => Box::new(BestFirst::new(model, problem, meter)),
             Kind::Guided => Box::new(guided::Search::new(model, problem, meter, goal)?),
-            Kind::Sweep => Box::new(Sweep::new(model, problem, meter)),
+            Kind::Merged => Box::new(MergedSearch::new(model, problem, meter)),
         })
     }
 }

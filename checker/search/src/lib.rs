@@ -9,7 +9,7 @@
 //!   flight*.
 //! - [`solve`] runs all searches side by side (`portfolio`), and is never much slower than `plain`,
 //!   the algorithm of Porcupine.
-//! - `guided` finds an order by asking the model about operations that share `values`. `sweep` and
+//! - `guided` finds an order by asking the model about operations that share `values`. `merged` and
 //!   `independence` can only refute. All three use the model through an `oracle`.
 //! - `best_first` is the search for models that declare nothing, and for many crashed operations.
 //! - [`search`] is the depth-first search, with the proof that its pruning is complete.
@@ -43,6 +43,7 @@ mod lane;
 mod machine;
 mod memo;
 mod mention;
+mod merged;
 mod oracle;
 pub mod order;
 pub mod path;
@@ -53,7 +54,6 @@ pub mod race;
 mod refine;
 pub mod search;
 mod stepper;
-mod sweep;
 mod timeline;
 pub mod turns;
 mod uses;

@@ -1,8 +1,8 @@
 //! Runs all searches side by side, so that the first to finish decides.
 //!
 //! Five lanes share the work: the plain algorithm ([`crate::plain`]), the best-first search
-//! ([`crate::best_first`]), the guided search ([`crate::guided`]), the merged sweep
-//! ([`crate::sweep`]), and a *main* lane with the depth-first and breadth-first searches under
+//! ([`crate::best_first`]), the guided search ([`crate::guided`]), the merged search
+//! ([`crate::merged`]), and a *main* lane with the depth-first and breadth-first searches under
 //! [`crate::refine`]. Work is counted in steps, not in time, so the same lane wins on every
 //! machine, unless it is so slow that the main lane reports its work more often.
 //!
@@ -59,12 +59,12 @@ struct Shares {
 
 const BLACK_BOX: Shares = Shares {
     first: &[(Kind::BestFirst, 3 * UNIT), (Kind::Plain, UNIT)],
-    joining: &[(Kind::Guided, 2 * UNIT), (Kind::Sweep, UNIT)],
+    joining: &[(Kind::Guided, 2 * UNIT), (Kind::Merged, UNIT)],
     bonus: 64 * UNIT,
 };
 const WELL_KNOWN: Shares = Shares {
     first: &[(Kind::BestFirst, 1), (Kind::Plain, 1)],
-    joining: &[(Kind::Guided, 16), (Kind::Sweep, 2)],
+    joining: &[(Kind::Guided, 16), (Kind::Merged, 2)],
     bonus: UNIT,
 };
 
@@ -92,7 +92,7 @@ pub fn solve(
         Algorithm::Plain => alone(&[(Kind::Plain, UNIT)]),
         Algorithm::BestFirst => alone(&[(Kind::BestFirst, UNIT)]),
         Algorithm::Guided => alone(&[(Kind::Guided, UNIT)]),
-        Algorithm::Sweep => alone(&[(Kind::Sweep, UNIT)]),
+        Algorithm::Merged => alone(&[(Kind::Merged, UNIT)]),
         Algorithm::Auto | Algorithm::General if model.is_well_known() => {
             // The main lane counts the turn itself, in configurations.
             Rivals { limit: u64::MAX, ..rivals(WELL_KNOWN) }.beside_main(turn.steps)
@@ -343,8 +343,8 @@ impl<'p> Rivals<'p> {
             if search.furthest() > record.0 {
                 *record = (search.furthest(), search.work());
             }
-            // The sweep gets past levels that no order does.
-            if *kind != Kind::Sweep {
+            // The merged search gets past levels that no order does.
+            if *kind != Kind::Merged {
                 self.furthest = self.furthest.max(search.furthest());
             }
             if let Some(found) = found? {

@@ -36,8 +36,8 @@ pub enum Algorithm {
     Plain,
     /// The guided search alone. It refutes only if values are declared independent.
     Guided,
-    /// The merged sweep alone. It only refutes.
-    Sweep,
+    /// The merged search alone. It only refutes.
+    Merged,
 }
 
 /// Limits on one run of a search.

@@ -9,14 +9,14 @@ use labrys_history::Value;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::erased::{Call, Erased};
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 use crate::types::interval::Interval;
 use crate::types::model::Model;
 use crate::types::verdict::Anomaly;
 
 /// An operation that was invoked before the offending one completed.
 struct Earlier<'c> {
-    role: Role<'c>,
+    role: ClassCall<'c>,
     /// Whether it completed before the offending one was invoked.
     precedes: bool,
     invoked_at: u64,
@@ -41,21 +41,21 @@ pub(super) fn name(
             })
         });
     Some(match model.role(&offending.call)? {
-        Role::Read(value) => {
+        ClassCall::Read(value) => {
             let Class::Register { initial } = model.class()? else { return None };
             of_list(value, &initial, earlier)?
         }
-        Role::CompareAndSet { .. } => Anomaly::ImpossibleCas,
-        Role::CompareUnequal(_) => Anomaly::SpuriousCasFailure,
-        Role::Remove(value) if model.class()? != Class::Set => of_removal(value, earlier),
-        Role::Empty | Role::Contains(_, false) => Anomaly::MissingElement,
-        Role::Contains(_, true) => Anomaly::UnexpectedElement,
-        Role::Total(total) | Role::AddAndTotal(_, total) => of_total(total, earlier)?,
-        Role::Send(..) => Anomaly::InconsistentOffset,
-        Role::Poll(from, records, _) => of_poll(from, records, earlier),
-        Role::Acquire(..) => Anomaly::MutualExclusion,
-        Role::Release(..) | Role::Unheld => Anomaly::LostLock,
-        Role::Denied => Anomaly::SpuriousLockDenial,
+        ClassCall::CompareAndSet { .. } => Anomaly::ImpossibleCas,
+        ClassCall::CompareUnequal(_) => Anomaly::SpuriousCasFailure,
+        ClassCall::Remove(value) if model.class()? != Class::Set => of_removal(value, earlier),
+        ClassCall::Empty | ClassCall::Contains(_, false) => Anomaly::MissingElement,
+        ClassCall::Contains(_, true) => Anomaly::UnexpectedElement,
+        ClassCall::Total(total) | ClassCall::AddAndTotal(_, total) => of_total(total, earlier)?,
+        ClassCall::Send(..) => Anomaly::InconsistentOffset,
+        ClassCall::Poll(from, records, _) => of_poll(from, records, earlier),
+        ClassCall::Acquire(..) => Anomaly::MutualExclusion,
+        ClassCall::Release(..) | ClassCall::Unheld => Anomaly::LostLock,
+        ClassCall::Denied => Anomaly::SpuriousLockDenial,
         _ => return None,
     })
 }
@@ -78,7 +78,7 @@ fn of_list<'c>(
     let mut is_missing = false;
     for other in earlier {
         match other.role {
-            Role::Append(part) => {
+            ClassCall::Append(part) => {
                 is_missing = is_missing || other.precedes && !has(part);
                 added.push(part);
                 times.insert(part, (other.invoked_at, other.completed_at));
@@ -114,7 +114,7 @@ fn of_poll<'c>(
     let mut sent = Vec::new();
     let mut is_skipped = false;
     for other in earlier {
-        let Role::Send(value, offset) = other.role else { continue };
+        let ClassCall::Send(value, offset) = other.role else { continue };
         sent.push(value);
         let is_due = other.precedes && offset.is_some_and(|at| (from..=last).contains(&at));
         is_skipped |= is_due && !polled.contains(value);
@@ -158,15 +158,17 @@ pub(super) fn of_passed(
     let roles = || intervals.iter().filter_map(|other| Some((other, model.role(&other.call)?)));
     let ended_at = intervals[removal as usize].completed_at();
     let is_lost = |&insert: &u32| {
-        let Some(Role::Insert(value)) = role(insert) else { return false };
+        let Some(ClassCall::Insert(value)) = role(insert) else { return false };
         let inserted_at = intervals[insert as usize].completed_at();
         let older: FxHashSet<&Value> = roles()
             .filter(|(other, _)| Some(other.invoked_at) <= inserted_at)
-            .filter_map(|(_, role)| if let Role::Insert(value) = role { Some(value) } else { None })
+            .filter_map(
+                |(_, role)| if let ClassCall::Insert(value) = role { Some(value) } else { None },
+            )
             .collect();
-        let passes = |role: &Role<'_>| match role {
-            Role::Remove(got) => model.class() == Some(Class::Queue) && !older.contains(got),
-            role => *role == Role::Empty,
+        let passes = |role: &ClassCall<'_>| match role {
+            ClassCall::Remove(got) => model.class() == Some(Class::Queue) && !older.contains(got),
+            role => *role == ClassCall::Empty,
         };
         let later =
             roles().filter(|(other, role)| Some(other.invoked_at) > ended_at && passes(role));
@@ -175,13 +177,13 @@ pub(super) fn of_passed(
         };
         // A removal that timed out may have taken it.
         !roles().any(|(other, role)| {
-            role == Role::Remove(value)
-                || (role == Role::RemoveAny && other.invoked_at <= passed_at)
+            role == ClassCall::Remove(value)
+                || (role == ClassCall::RemoveAny && other.invoked_at <= passed_at)
         })
     };
     if inserts.first().is_some_and(is_lost) {
         Anomaly::LostMessage
-    } else if role(removal) == Some(Role::Empty) {
+    } else if role(removal) == Some(ClassCall::Empty) {
         Anomaly::MissingElement
     } else {
         Anomaly::OutOfOrderDelivery
@@ -192,8 +194,9 @@ fn of_removal<'c>(value: &Value, earlier: impl Iterator<Item = Earlier<'c>>) -> 
     let mut insertions = 0;
     let mut removals = 0;
     for other in earlier {
-        insertions += usize::from(other.role == Role::Insert(value));
-        removals += usize::from(other.role == Role::Remove(value) && other.completed_at.is_some());
+        insertions += usize::from(other.role == ClassCall::Insert(value));
+        removals +=
+            usize::from(other.role == ClassCall::Remove(value) && other.completed_at.is_some());
     }
     match insertions {
         0 => Anomaly::UnexpectedElement,
@@ -208,7 +211,9 @@ fn of_total<'c>(total: i64, earlier: impl Iterator<Item = Earlier<'c>>) -> Optio
     let mut certain = 0;
     let mut possible = 0;
     for other in earlier {
-        let (Role::Add(amount) | Role::AddAndTotal(amount, _)) = other.role else { continue };
+        let (ClassCall::Add(amount) | ClassCall::AddAndTotal(amount, _)) = other.role else {
+            continue;
+        };
         let amount = i128::from(u64::try_from(amount).ok()?);
         possible += amount;
         certain += if other.precedes { amount } else { 0 };

@@ -13,10 +13,10 @@ pub(crate) use labrys_search::{Call, State};
 use labrys_search::{Independence, Influence, Mention};
 use rustc_hash::FxBuildHasher;
 
-use super::polynomial::RoleInterval;
+use super::polynomial::ClassInterval;
 use crate::types::access::Access;
 use crate::types::anomaly::Anomaly;
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 use crate::types::interval::{Interval, interval_of};
 use crate::types::model::{Meaning, Model, ModelError};
 
@@ -105,7 +105,7 @@ pub(crate) trait AnyCalls: Sync {
     fn hash_of(&self, call: u32) -> u64;
     fn are_equal(&self, one: u32, other: u32) -> bool;
     fn is_pure(&self, call: u32) -> bool;
-    fn role(&self, call: u32) -> Option<Role<'_>>;
+    fn role(&self, call: u32) -> Option<ClassCall<'_>>;
     fn accesses(&self, call: u32) -> Vec<Access<'_>>;
     fn step(&self, state: &State, call: u32) -> Option<State>;
     fn speculate(
@@ -155,7 +155,7 @@ impl<M: Model> AnyCalls for Typed<'_, M> {
         self.model.is_pure(self.call(call))
     }
 
-    fn role(&self, call: u32) -> Option<Role<'_>> {
+    fn role(&self, call: u32) -> Option<ClassCall<'_>> {
         self.model.role(self.call(call))
     }
 
@@ -264,7 +264,7 @@ impl<'m> Operations<'m> {
     }
 
     /// Returns the operations with their roles, as input for the polynomial algorithms.
-    pub fn by_role(&self) -> Vec<RoleInterval<'_>> {
+    pub fn by_role(&self) -> Vec<ClassInterval<'_>> {
         let by_role = (0..).zip(&self.intervals);
         by_role.map(|(position, interval)| interval.with(self.calls.role(position))).collect()
     }
@@ -363,7 +363,7 @@ impl Model for Erased<'_> {
         self.model.class()
     }
 
-    fn role<'c>(&'c self, call: &'c Call) -> Option<Role<'c>> {
+    fn role<'c>(&'c self, call: &'c Call) -> Option<ClassCall<'c>> {
         self.calls.role(call.0)
     }
 

@@ -26,7 +26,7 @@ use super::reason::{self, Reason, Replayed};
 use super::surviving::{self, Cut};
 use super::{DECLARATION, anomaly};
 use crate::support::sort::sort_by_numbers;
-use crate::types::class::Role;
+use crate::types::class::ClassCall;
 use crate::types::interval::{Completed, Interval};
 use crate::types::model::Model;
 use crate::types::verdict::{
@@ -84,7 +84,7 @@ pub(crate) fn explain(
     if reason.anomaly == Anomaly::MutualExclusion
         && let Some(last) = minimal.as_ref().and_then(|minimal| minimal.linearization.last())
         && let Some(holder) = intervals.iter().position(|other| other.operation == last.operation)
-        && let Some(Role::Acquire(..)) = model.role(&intervals[holder].call)
+        && let Some(ClassCall::Acquire(..)) = model.role(&intervals[holder].call)
     {
         reason.text += &format!(" #{} had acquired the lock before.", last.operation);
         reason.named.push(holder as u32);

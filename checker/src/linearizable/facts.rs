@@ -9,7 +9,7 @@ use labrys_search::{Call, Independence, Influence, Mention, State};
 use rustc_hash::FxHashMap;
 
 use super::erased::Erased;
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 use crate::types::model::Model;
 
 /// Maximum number of set elements that are analyzed individually.
@@ -65,7 +65,7 @@ impl labrys_search::Machine for Erased<'_> {
 
     fn is_blind_write(&self, call: &Call) -> Option<bool> {
         matches!(self.class(), Some(Class::Register { .. }))
-            .then(|| matches!(self.role(call), Some(Role::Write(_))))
+            .then(|| matches!(self.role(call), Some(ClassCall::Write(_))))
     }
 
     fn influence(&self, crashed: &Call, later: &Call) -> Option<Influence> {
@@ -87,7 +87,7 @@ impl labrys_search::Machine for Erased<'_> {
         problem: &Problem,
         meter: &Meter<'_>,
     ) -> Result<Option<u32>, Exhausted> {
-        let roles: Option<Vec<Role<'_>>> =
+        let roles: Option<Vec<ClassCall<'_>>> =
             problem.calls.calls.iter().map(|call| self.role(call)).collect();
         let (Some(class), Some(roles)) = (self.class(), roles) else { return Ok(None) };
         match class {
@@ -110,25 +110,33 @@ impl labrys_search::Machine for Erased<'_> {
 }
 
 /// Returns whether `change` can make a call with `role` legal.
-fn can_observe(role: Role<'_>, change: Role<'_>) -> bool {
+fn can_observe(role: ClassCall<'_>, change: ClassCall<'_>) -> bool {
     match (change, role) {
-        (Role::Insert(value), Role::Contains(other, is_present)) => is_present && value == other,
-        (Role::Remove(value), Role::Contains(other, is_present)) => !is_present && value == other,
-        (Role::Insert(value), Role::Members(members)) => members.binary_search(value).is_ok(),
-        (Role::Remove(value), Role::Members(members)) => members.binary_search(value).is_err(),
+        (ClassCall::Insert(value), ClassCall::Contains(other, is_present)) => {
+            is_present && value == other
+        }
+        (ClassCall::Remove(value), ClassCall::Contains(other, is_present)) => {
+            !is_present && value == other
+        }
+        (ClassCall::Insert(value), ClassCall::Members(members)) => {
+            members.binary_search(value).is_ok()
+        }
+        (ClassCall::Remove(value), ClassCall::Members(members)) => {
+            members.binary_search(value).is_err()
+        }
         _ => false,
     }
 }
 
 /// Returns up to [`MEMBERS_LIMIT`] of the elements that calls mention.
-fn members<'c>(roles: &[Role<'c>]) -> Vec<&'c Value> {
+fn members<'c>(roles: &[ClassCall<'c>]) -> Vec<&'c Value> {
     let mut members: Vec<&Value> = Vec::new();
     for role in roles {
         match *role {
-            Role::Insert(value) | Role::Remove(value) | Role::Contains(value, _) => {
+            ClassCall::Insert(value) | ClassCall::Remove(value) | ClassCall::Contains(value, _) => {
                 members.push(value)
             }
-            Role::Members(values) => members.extend(values),
+            ClassCall::Members(values) => members.extend(values),
             _ => {}
         }
     }
@@ -139,13 +147,13 @@ fn members<'c>(roles: &[Role<'c>]) -> Vec<&'c Value> {
 }
 
 /// Returns the table for one element of an initially empty set: state 0 is absent, state 1 present.
-fn domain_of_member(member: &Value, roles: &[Role<'_>]) -> Domain {
+fn domain_of_member(member: &Value, roles: &[ClassCall<'_>]) -> Domain {
     let observation = |is_present| if is_present { vec![REFUSED, 1] } else { vec![0, REFUSED] };
     let next = roles.iter().map(|role| match *role {
-        Role::Insert(value) if value == member => vec![1, 1],
-        Role::Remove(value) if value == member => vec![0, 0],
-        Role::Contains(value, is_present) if value == member => observation(is_present),
-        Role::Members(values) => observation(values.binary_search(member).is_ok()),
+        ClassCall::Insert(value) if value == member => vec![1, 1],
+        ClassCall::Remove(value) if value == member => vec![0, 0],
+        ClassCall::Contains(value, is_present) if value == member => observation(is_present),
+        ClassCall::Members(values) => observation(values.binary_search(member).is_ok()),
         _ => vec![0, 1],
     });
     Domain { states: 2, next: next.collect() }
@@ -154,9 +162,9 @@ fn domain_of_member(member: &Value, roles: &[Role<'_>]) -> Domain {
 /// Returns the first level at which a counter read is out of bounds. The lower bound is the sum of
 /// the increments that completed before the read was invoked, minus the sum of the decrements that
 /// were invoked before the read completed; the upper bound is symmetric. O(n).
-fn furthest_total(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
+fn furthest_total(roles: &[ClassCall<'_>], problem: &Problem) -> Option<u32> {
     let amount = |call: CallId| match roles[call as usize] {
-        Role::Add(amount) | Role::AddAndTotal(amount, _) => i128::from(amount),
+        ClassCall::Add(amount) | ClassCall::AddAndTotal(amount, _) => i128::from(amount),
         _ => 0,
     };
     let call = |entry: u32| problem.entries[entry as usize].call;
@@ -191,8 +199,8 @@ fn furthest_total(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
     let is_impossible = |&level: &usize| {
         let entry = problem.completes[level];
         let (total, own) = match roles[call(entry) as usize] {
-            Role::Total(total) => (i128::from(total), 0),
-            Role::AddAndTotal(own, total) => (i128::from(total), i128::from(own)),
+            ClassCall::Total(total) => (i128::from(total), 0),
+            ClassCall::AddAndTotal(own, total) => (i128::from(total), i128::from(own)),
             _ => return false,
         };
         let before = certainly[arrived_at[entry as usize]];
@@ -205,7 +213,7 @@ fn furthest_total(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
 
 /// Returns the first level at which a value has been removed from a container more often than its
 /// insertion was invoked. O(n).
-fn furthest_removal(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
+fn furthest_removal(roles: &[ClassCall<'_>], problem: &Problem) -> Option<u32> {
     let mut crashed: Vec<(u32, CallId)> = problem
         .groups
         .iter()
@@ -220,11 +228,12 @@ fn furthest_removal(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
             crashed.next_if(|&(arrival, _)| arrival <= level).map(|(_, call)| call)
         });
         for call in arriving.chain(crashed) {
-            if let Role::Insert(value) = roles[call as usize] {
+            if let ClassCall::Insert(value) = roles[call as usize] {
                 *left.entry(value).or_default() += 1;
             }
         }
-        if let Role::Remove(value) = roles[problem.entries[completing as usize].call as usize] {
+        if let ClassCall::Remove(value) = roles[problem.entries[completing as usize].call as usize]
+        {
             let left = left.entry(value).or_default();
             *left -= 1;
             if *left < 0 {

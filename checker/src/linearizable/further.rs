@@ -17,7 +17,7 @@ use super::erased::{Call, Erased, Operations};
 use super::explain::explain_bad_read;
 use super::minimal::Prefix;
 use super::{Algorithm, Outcome, Turn, anomaly, answer, explained, reason};
-use crate::types::class::Role;
+use crate::types::class::ClassCall;
 use crate::types::interval::Interval;
 use crate::types::model::Model;
 use crate::types::verdict::{Anomaly, NonLinearizable};
@@ -101,7 +101,7 @@ fn totals_out_of_bounds(
     let mut searches = 0;
     let totals = (0..)
         .zip(intervals)
-        .filter(|(_, interval)| matches!(model.role(&interval.call), Some(Role::Total(_))));
+        .filter(|(_, interval)| matches!(model.role(&interval.call), Some(ClassCall::Total(_))));
     for (position, read) in totals.take(WORK_LIMIT / intervals.len().max(1)) {
         if searches == SEARCHES || meter.check_time().is_err() {
             break;

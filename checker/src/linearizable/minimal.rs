@@ -33,7 +33,7 @@ use super::polynomial::{self, Answer};
 use super::removal::Removal;
 use crate::support::sort::sort_by_numbers;
 use crate::types::access::Effect;
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 use crate::types::interval::Interval;
 use crate::types::model::Model;
 
@@ -282,7 +282,8 @@ fn with_fewer_pure(
             if interval.operation == blocked || !model.is_pure(&interval.call) {
                 return true;
             }
-            only_unequal && !matches!(model.role(&interval.call), Some(Role::CompareUnequal(_)))
+            only_unequal
+                && !matches!(model.role(&interval.call), Some(ClassCall::CompareUnequal(_)))
         };
         let rest: Vec<Interval<Call>> = prefix.iter().filter(is_kept).cloned().collect();
         if let Ok(Some(Answer::NonLinearizable(_))) = polynomial::decide(&model, &rest, meter) {
@@ -294,10 +295,10 @@ fn with_fewer_pure(
 
 fn weight(model: Erased<'_>, call: &Call) -> usize {
     let observed = match model.role(call) {
-        Some(Role::Read(Value::String(text))) => text.len(),
-        Some(Role::Read(Value::Vector(elements) | Value::List(elements))) => elements.len(),
-        Some(Role::Members(members)) => members.len(),
-        Some(Role::Poll(_, records, _)) => records.len(),
+        Some(ClassCall::Read(Value::String(text))) => text.len(),
+        Some(ClassCall::Read(Value::Vector(elements) | Value::List(elements))) => elements.len(),
+        Some(ClassCall::Members(members)) => members.len(),
+        Some(ClassCall::Poll(_, records, _)) => records.len(),
         _ => 0,
     };
     1 + observed / OBSERVED_PER_OPERATION

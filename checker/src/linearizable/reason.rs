@@ -14,7 +14,7 @@ use super::erased::{Call, State};
 use super::impasse::Claim;
 use super::minimal::{Minimal, Prefix};
 use crate::types::access::{Access, Effect};
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 use crate::types::interval::Interval;
 use crate::types::model::Model;
 use crate::types::verdict::{Anomaly, LinearizedOperation, MinimalHistory, MinimalOperation};
@@ -167,9 +167,14 @@ impl<'r> Replayed<'r> {
             counterexample::missed(&model, self.states[0].clone(), &calls, *call, meter).ok()??;
         if is_counter {
             let role = model.role(&calls[missed.rank]);
-            let is_increment = matches!(role, Some(Role::Add(1..) | Role::AddAndTotal(1.., _)));
-            let decrements =
-                |call| matches!(model.role(call), Some(Role::Add(..0) | Role::AddAndTotal(..0, _)));
+            let is_increment =
+                matches!(role, Some(ClassCall::Add(1..) | ClassCall::AddAndTotal(1.., _)));
+            let decrements = |call| {
+                matches!(
+                    model.role(call),
+                    Some(ClassCall::Add(..0) | ClassCall::AddAndTotal(..0, _))
+                )
+            };
             let is_increment = is_increment && !calls[missed.rank..].iter().any(decrements);
             // Nothing tells increments of the same amount apart.
             let [read, increment] =
@@ -196,8 +201,8 @@ impl<'r> Replayed<'r> {
         let mut removed = FxHashSet::default();
         for &position in &self.minimal.positions {
             match model.role(self.prefix.call(position)) {
-                Some(Role::Insert(value)) => added.push((position, value)),
-                Some(Role::Remove(value)) => _ = removed.insert(value),
+                Some(ClassCall::Insert(value)) => added.push((position, value)),
+                Some(ClassCall::Remove(value)) => _ = removed.insert(value),
                 _ => {}
             }
         }
@@ -327,7 +332,7 @@ pub(super) fn of_claim(prefix: &Prefix<'_>, claim: &Claim) -> Reason {
     let Prefix { model, intervals, .. } = *prefix;
     let id = |position: u32| format!("#{}", intervals[position as usize].operation);
     let value = |position: u32| match model.role(prefix.call(position)) {
-        Some(Role::Insert(value) | Role::Remove(value)) => brief(value),
+        Some(ClassCall::Insert(value) | ClassCall::Remove(value)) => brief(value),
         _ => "nothing".to_owned(),
     };
     let got = format!("{} got {}", id(claim.culprit()), value(claim.culprit()));
@@ -487,14 +492,16 @@ pub(super) fn of_failed_write(
 /// failed operations begin at the position `first_failed`.
 pub(super) fn of_failed_addition(prefix: &Prefix<'_>, first_failed: usize) -> Option<Reason> {
     let added = |position: u32| match prefix.model.role(prefix.call(position))? {
-        Role::Insert(value) | Role::Append(value) | Role::Send(value, _) => Some(value),
+        ClassCall::Insert(value) | ClassCall::Append(value) | ClassCall::Send(value, _) => {
+            Some(value)
+        }
         _ => None,
     };
     let mut unexplained: FxHashSet<&Value> =
         match prefix.model.role(prefix.call(prefix.ending.blocked))? {
-            Role::Remove(value) => [value].into_iter().collect(),
-            Role::Read(list) => list.as_sequence()?.iter().collect(),
-            Role::Poll(_, records, _) => records.iter().map(|(_, value)| value).collect(),
+            ClassCall::Remove(value) => [value].into_iter().collect(),
+            ClassCall::Read(list) => list.as_sequence()?.iter().collect(),
+            ClassCall::Poll(_, records, _) => records.iter().map(|(_, value)| value).collect(),
             _ => return None,
         };
     let has_begun = |position: &u32| prefix.ending.has(&prefix.intervals[*position as usize]);

@@ -44,7 +44,7 @@ pub enum Class {
 
 /// The meaning of a call for its model's [`Class`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role<'c> {
+pub enum ClassCall<'c> {
     /// Register: a read that returned this value.
     Read(&'c Value),
     /// Register: a write of this value.
@@ -97,28 +97,28 @@ pub enum Role<'c> {
     Unheld,
 }
 
-impl Role<'_> {
+impl ClassCall<'_> {
     /// Returns whether a call with this role never changes the state.
     #[must_use]
     pub fn is_pure(self) -> bool {
         match self {
-            Role::CompareAndSet { expected, new } => expected == new,
-            Role::Add(amount) | Role::AddAndTotal(amount, _) => amount == 0,
-            Role::Write(_)
-            | Role::Append(_)
-            | Role::Insert(_)
-            | Role::Remove(_)
-            | Role::RemoveAny => false,
-            Role::Send(..) | Role::Acquire(..) | Role::Release(..) => false,
-            Role::Read(_)
-            | Role::CompareUnequal(_)
-            | Role::Empty
-            | Role::Contains(..)
-            | Role::Members(_)
-            | Role::Total(_)
-            | Role::Poll(..)
-            | Role::Denied
-            | Role::Unheld => true,
+            ClassCall::CompareAndSet { expected, new } => expected == new,
+            ClassCall::Add(amount) | ClassCall::AddAndTotal(amount, _) => amount == 0,
+            ClassCall::Write(_)
+            | ClassCall::Append(_)
+            | ClassCall::Insert(_)
+            | ClassCall::Remove(_)
+            | ClassCall::RemoveAny => false,
+            ClassCall::Send(..) | ClassCall::Acquire(..) | ClassCall::Release(..) => false,
+            ClassCall::Read(_)
+            | ClassCall::CompareUnequal(_)
+            | ClassCall::Empty
+            | ClassCall::Contains(..)
+            | ClassCall::Members(_)
+            | ClassCall::Total(_)
+            | ClassCall::Poll(..)
+            | ClassCall::Denied
+            | ClassCall::Unheld => true,
         }
     }
 }

@@ -38,7 +38,7 @@ use thiserror::Error;
 
 use crate::types::access::Access;
 use crate::types::anomaly::Anomaly;
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 
 /// A model's interpretation of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,7 +146,7 @@ pub trait Model: Send + Sync {
     /// only if [`Model::step`] returned `None`.
     fn refusal(&self, state: &Self::State, call: &Self::Call) -> String;
 
-    /// Names what went wrong if `call` is illegal in `state`, where its [`Role`] and its accesses
+    /// Names what went wrong if `call` is illegal in `state`, where its [`ClassCall`] and its accesses
     /// do not tell. Used only for explanations.
     fn anomaly(&self, _state: &Self::State, _call: &Self::Call) -> Option<Anomaly> {
         None
@@ -154,9 +154,9 @@ pub trait Model: Send + Sync {
 
     /// Returns whether `call` changes *no* state in which it is legal, like a read or a failed
     /// compare-and-set. A write of the current value is not pure, because it changes other states.
-    /// By default, the call's [`Role`] decides.
+    /// By default, the call's [`ClassCall`] decides.
     fn is_pure(&self, call: &Self::Call) -> bool {
-        self.role(call).is_some_and(Role::is_pure)
+        self.role(call).is_some_and(ClassCall::is_pure)
     }
 
     /// Returns whether `call`, which is illegal in `state`, is also illegal in every state that can
@@ -186,7 +186,7 @@ pub trait Model: Send + Sync {
 
     /// Returns the meaning of `call` for the model's [`Class`], or `None` if the class has no such
     /// operation.
-    fn role<'c>(&'c self, _call: &'c Self::Call) -> Option<Role<'c>> {
+    fn role<'c>(&'c self, _call: &'c Self::Call) -> Option<ClassCall<'c>> {
         None
     }
 

@@ -275,7 +275,7 @@ fn a_failed_explanation_is_reported_and_does_not_change_the_verdict() {
         // a call's description.
         let watch = move |call: ModelCall| {
             assert!(
-                call != ModelCall::Role && !(panics_on_description && call == ModelCall::Call),
+                call != ModelCall::ClassCall && !(panics_on_description && call == ModelCall::Call),
                 "on purpose"
             );
         };

@@ -4,7 +4,7 @@
 use labrys_checker::linearizable::Algorithm;
 use labrys_checker::models::{Register, RegisterCall};
 use labrys_checker::verdict::{UnknownKind, Validity};
-use labrys_checker::{Class, Context, Linearizable, Meaning, Model, ModelError, Role};
+use labrys_checker::{Class, ClassCall, Context, Linearizable, Meaning, Model, ModelError};
 use labrys_history::{Operation, Value};
 
 use crate::support::mini;
@@ -52,7 +52,7 @@ impl Model for WronglyHinted {
         (self.1 == FalseHint::InitialValue).then_some(Class::Register { initial: Value::Int(7) })
     }
 
-    fn role<'c>(&'c self, call: &'c RegisterCall) -> Option<Role<'c>> {
+    fn role<'c>(&'c self, call: &'c RegisterCall) -> Option<ClassCall<'c>> {
         self.0.role(call)
     }
 

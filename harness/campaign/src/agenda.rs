@@ -36,9 +36,11 @@ impl Policy {
     pub fn stops_at(self, run: &RunResult) -> bool {
         match self {
             Policy::StopAtFailure => {
-                run.is_usage_error || run.is(Validity::Invalid) || run.error.is_some()
+                run.failure.is_usage_error
+                    || run.is(Validity::Invalid)
+                    || run.failure.error.is_some()
             }
-            Policy::KeepGoing => run.is_usage_error,
+            Policy::KeepGoing => run.failure.is_usage_error,
             Policy::Gate => false,
         }
     }
@@ -217,7 +219,7 @@ impl Agenda {
     }
 
     fn stop_if_needed(&self, run: &RunResult) {
-        if run.error.is_none() {
+        if run.failure.error.is_none() {
             self.consecutive_errors.store(0, Relaxed);
         } else if self.consecutive_errors.fetch_add(1, Relaxed) + 1 >= MAX_CONSECUTIVE_ERRORS {
             self.is_stopped.store(true, Relaxed);

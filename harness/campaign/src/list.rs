@@ -27,7 +27,7 @@ pub fn write_list(
         let summary = RunSummary {
             seed: Some(result.seed),
             violations: violations::summarize(&result.violates),
-            duration_ms: match (&config, &result.error) {
+            duration_ms: match (&config, &result.failure.error) {
                 (Some(config), None) => Some(config.time_limit.as_millis() as u64),
                 _ => None,
             },

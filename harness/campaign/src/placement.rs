@@ -1,6 +1,6 @@
 //! Decides whether a run of a simulated campaign can be made on the local testbed instead.
 
-use labrys_config::{ClockControl, TestConfig, TestOptions, TestbedKind};
+use labrys_config::{ClockMechanism, TestConfig, TestOptions, TestbedKind};
 use labrys_faults::types::Family;
 use labrys_run::doctor::missing_families;
 use labrys_run::faults::planned;
@@ -26,7 +26,7 @@ pub(crate) fn on_real_nodes(options: &TestOptions) -> Option<TestConfig> {
     // The sandbox has no control groups.
     config.unavailable.push(Family::Resource);
     let mut missing = missing_families(&system, TestbedKind::Netns);
-    if config.clock_by == ClockControl::Libfaketime {
+    if config.clock_by == ClockMechanism::Libfaketime {
         // On real nodes, a clock fault has no effect on many programs, and breaks the timers of
         // others.
         missing.push(Family::Clock);

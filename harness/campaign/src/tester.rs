@@ -106,7 +106,7 @@ impl Tester {
         }
         if config.points().len() > 1 && matches!(request.purpose, Purpose::Test) {
             let mut result = self.run_sweep(request, config.seed.0, caller)?;
-            if result.sweep.is_none() {
+            if result.in_campaign.sweep.is_none() {
                 doubt_later_points(&config, &mut result);
             }
             return Ok(result);
@@ -118,7 +118,7 @@ impl Tester {
             return Ok(result);
         }
         let mut result = Finished::perform(&self.runner, request, &config, caller)?.explain()?;
-        result.has_not_started_on_real_nodes = real.is_some();
+        result.in_campaign.has_not_started_on_real_nodes = real.is_some();
         doubt_later_points(&config, &mut result);
         Ok(result)
     }
@@ -146,7 +146,7 @@ impl Tester {
         let called =
             Finished::perform(&self.runner, &request, config, caller).and_then(Finished::explain);
         let directory = lock(&directory).as_deref().and_then(|path| RunDirectory::open(path).ok());
-        let result = match called {
+        let mut result = match called {
             Ok(result) => result,
             Err(error) if interrupt::received().is_some() => {
                 RunResult::failed(config.seed.0, &error)
@@ -162,7 +162,8 @@ impl Tester {
                 return None;
             }
         };
-        Some(RunResult { is_on_real_nodes: true, ..result })
+        result.in_campaign.is_on_real_nodes = true;
+        Some(result)
     }
 
     /// Performs a sweep. Its result has this `seed`, whichever its runs have.

@@ -135,6 +135,32 @@ pub struct RunResult {
     /// The checks of an invalid run that are unknown.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undecided: Vec<UndecidedCheck>,
+    /// What the verdict covers.
+    #[serde(flatten)]
+    pub scope: Scope,
+    /// When and by what the first violation was found.
+    #[serde(flatten)]
+    pub detection: Detection,
+    /// The run directory, if one was written and kept.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub run_directory: Option<PathBuf>,
+    /// What has kept the run from a verdict, if anything.
+    #[serde(flatten)]
+    pub failure: Failure,
+    /// The name of the first anomaly, e.g. `Stale read`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub anomaly: String,
+    /// Whether the run is unknown only because no fault overlapped an operation.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_missed_operations: bool,
+    /// What a campaign adds to the result of the run itself.
+    #[serde(flatten)]
+    pub in_campaign: InCampaign,
+}
+
+/// What a verdict covers, and what it rests on.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
+pub struct Scope {
     /// What the run did not test, as sentences.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_covered: Vec<String>,
@@ -145,33 +171,39 @@ pub struct RunResult {
     /// such a command, and with them the list of its programs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub assumptions: Vec<String>,
+}
+
+/// When and by what the first violation of a run was found. Both are `None` without a violation.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
+pub struct Detection {
     /// Time from the start of the run to the event that completes the first violation.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub detected_after_s: Option<f64>,
+    #[serde(rename = "detected_after_s", skip_serializing_if = "Option::is_none")]
+    pub after_s: Option<f64>,
     /// The checker that found the first violation.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub detected_by: Option<String>,
-    /// The run directory, if one was written and kept.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub run_directory: Option<PathBuf>,
-    /// The run that shows each violation, if the result stands for several runs.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub shown_in: Vec<(ViolationId, PathBuf)>,
+    #[serde(rename = "detected_by", skip_serializing_if = "Option::is_none")]
+    pub checker: Option<String>,
+}
+
+/// The error that has ended a run. All is unset if there was none.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
+pub struct Failure {
     /// Why there is no verdict.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// The name of the first anomaly, e.g. `Stale read`.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub anomaly: String,
     /// Whether the options caused `error`, rather than the environment.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_usage_error: bool,
     /// What to wait for, if `error` may be temporary.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<Obstacle>,
-    /// Whether the run is unknown only because no fault overlapped an operation.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_missed_operations: bool,
+}
+
+/// What only a campaign knows about a run: where it has placed it, and what further runs have shown.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
+pub struct InCampaign {
+    /// The run that shows each violation, if the result stands for several runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shown_in: Vec<(ViolationId, PathBuf)>,
     /// Whether this run of a simulated campaign ran on real nodes instead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_on_real_nodes: bool,
@@ -196,16 +228,20 @@ impl RunResult {
         } else {
             Vec::new()
         };
-        RunResult {
-            has_missed_operations: verdict.has_only_missed_operations(),
-            undecided,
+        let trials = verdict.coverage.as_ref().map(|coverage| coverage.trials.clone());
+        let scope = Scope {
             not_covered: not_covered(verdict),
-            trials: verdict.coverage.as_ref().map(|it| it.trials.clone()).unwrap_or_default(),
+            trials: trials.unwrap_or_default(),
             assumptions: if config.is_standalone_command() {
                 verdict.assumptions.clone()
             } else {
                 Vec::new()
             },
+        };
+        RunResult {
+            has_missed_operations: verdict.has_only_missed_operations(),
+            undecided,
+            scope,
             seed: config.seed.0,
             validity: Some(verdict.validity),
             reason: deciding.map(|check| Violation::from(check).to_string()).unwrap_or_default(),
@@ -236,11 +272,13 @@ impl RunResult {
         verdict: &Verdict,
         history: &History,
     ) -> RunResult {
-        let (detected_ns, detected_by) = first_violation(history, verdict).unzip();
+        let (detected_ns, checker) = first_violation(history, verdict).unzip();
         RunResult {
             run_directory: Some(directory.path().to_owned()),
-            detected_after_s: detected_ns.map(|time_ns| time_ns as f64 / 1e9),
-            detected_by,
+            detection: Detection {
+                after_s: detected_ns.map(|time_ns| time_ns as f64 / 1e9),
+                checker,
+            },
             ..RunResult::of_verdict(config, verdict)
         }
     }
@@ -248,30 +286,33 @@ impl RunResult {
     /// Returns the result of a run that ended with `error` instead of a verdict. One that was
     /// interrupted is unknown.
     pub fn failed(seed: u64, error: &anyhow::Error) -> RunResult {
+        let kind = ErrorKind::of(error);
         let result = RunResult { seed, ..RunResult::default() };
-        match ErrorKind::of(error) {
-            ErrorKind::Undecided(kind) => RunResult {
+        if let ErrorKind::Undecided(kind) = kind {
+            return RunResult {
                 validity: Some(Validity::Unknown(kind)),
                 reason: chain(error),
                 ..result
-            },
-            ErrorKind::Unavailable(obstacle) => {
-                RunResult { error: Some(chain(error)), obstacle: Some(obstacle), ..result }
-            }
-            kind => RunResult {
-                error: Some(chain(error)),
-                is_usage_error: kind == ErrorKind::Usage,
-                ..result
-            },
+            };
         }
+        let failure = Failure {
+            error: Some(chain(error)),
+            is_usage_error: kind == ErrorKind::Usage,
+            obstacle: if let ErrorKind::Unavailable(obstacle) = kind {
+                Some(obstacle)
+            } else {
+                None
+            },
+        };
+        RunResult { failure, ..result }
     }
 
     /// Opens the run's directory. Fails with the run's error, or with the reason why it has no
     /// directory.
     pub fn directory(&self) -> anyhow::Result<RunDirectory> {
-        let (kind, message) = match (&self.run_directory, &self.error) {
+        let (kind, message) = match (&self.run_directory, &self.failure.error) {
             (Some(path), None) => return RunDirectory::open(path),
-            (_, Some(error)) if self.is_usage_error => (ErrorKind::Usage, error),
+            (_, Some(error)) if self.failure.is_usage_error => (ErrorKind::Usage, error),
             (_, Some(error)) => (ErrorKind::Environment, error),
             (None, None) => {
                 let kind = self.unknown_kind().unwrap_or(UnknownKind::Incomplete);
@@ -283,7 +324,7 @@ impl RunResult {
 
     /// Returns the directory of the run that shows one of the violations, if it was kept.
     pub fn directory_of(&self, violation: &ViolationId) -> Option<&Path> {
-        let own = self.shown_in.iter().find(|(id, _)| id == violation);
+        let own = self.in_campaign.shown_in.iter().find(|(id, _)| id == violation);
         own.map(|(_, path)| path.as_path()).or(self.run_directory.as_deref())
     }
 
@@ -323,7 +364,7 @@ impl RunResult {
         for violation in &other.violates {
             if self.violates.iter().all(|known| known.id != violation.id) {
                 self.violates.push(violation.clone());
-                self.shown_in.extend(
+                self.in_campaign.shown_in.extend(
                     other
                         .directory_of(&violation.id)
                         .map(|path| (violation.id.clone(), path.to_owned())),
@@ -335,7 +376,7 @@ impl RunResult {
     /// Describes the run as one of many. The sentence of a violation is left to their summary.
     pub fn brief(&self) -> String {
         match (self.validity, self.violates.first()) {
-            (Some(Validity::Invalid), Some(first)) if self.error.is_none() => {
+            (Some(Validity::Invalid), Some(first)) if self.failure.error.is_none() => {
                 format!("invalid: {}", first.id)
             }
             (Some(validity), _) if !validity.counts() => {
@@ -369,14 +410,20 @@ impl RunResult {
 /// Returns what every valid run has left untested.
 pub fn never_covered(runs: &[RunResult]) -> Vec<&str> {
     let valid = || runs.iter().filter(|run| run.is(Validity::Valid));
-    let is_in_all = |sentence: &&String| valid().all(|run| run.not_covered.contains(sentence));
-    valid().take(1).flat_map(|run| &run.not_covered).filter(is_in_all).map(String::as_str).collect()
+    let is_in_all =
+        |sentence: &&String| valid().all(|run| run.scope.not_covered.contains(sentence));
+    valid()
+        .take(1)
+        .flat_map(|run| &run.scope.not_covered)
+        .filter(is_in_all)
+        .map(String::as_str)
+        .collect()
 }
 
 /// Returns a line with the number of trials that the runs have made together, if they have any.
 pub fn line_of_trials(runs: &[RunResult]) -> String {
     let mut trials = TrialCoverage::default();
-    runs.iter().for_each(|run| trials.add(&run.trials));
+    runs.iter().for_each(|run| trials.add(&run.scope.trials));
     if trials.is_empty() { String::new() } else { scope::line("trials", &[trials.to_string()]) }
 }
 
@@ -407,7 +454,7 @@ fn not_covered(verdict: &Verdict) -> Vec<String> {
 
 impl fmt::Display for RunResult {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (&self.error, self.validity) {
+        match (&self.failure.error, self.validity) {
             (Some(error), _) => write!(formatter, "failed: {error}"),
             (None, None) => formatter.write_str("no verdict"),
             (None, Some(Validity::Valid)) if self.reason.is_empty() => formatter.write_str("valid"),
@@ -415,7 +462,7 @@ impl fmt::Display for RunResult {
             (None, Some(Validity::Unknown(_))) => write!(formatter, "unknown: {}", self.reason),
             (None, Some(Validity::Invalid)) => {
                 formatter.write_str("invalid")?;
-                if let Some(seconds) = self.detected_after_s {
+                if let Some(seconds) = self.detection.after_s {
                     write!(formatter, " after {seconds:.1} s")?;
                 }
                 if let Some(violation) = self.violates.first() {
@@ -433,7 +480,7 @@ impl fmt::Display for RunResult {
 /// Formats the time to detection of each run, e.g. `2.0 s, –`.
 pub fn detection_times(runs: &[RunResult]) -> String {
     let time = |run: &RunResult| {
-        run.detected_after_s.map_or("–".to_owned(), |after| format!("{after:.1} s"))
+        run.detection.after_s.map_or("–".to_owned(), |after| format!("{after:.1} s"))
     };
     runs.iter().map(time).collect::<Vec<_>>().join(", ")
 }

@@ -277,7 +277,7 @@ pub fn with_result(summary: RunSummary, result: &RunResult) -> RunSummary {
         Some(violation) if result.anomaly.is_empty() => violation.id.to_string(),
         Some(_) | None => result.anomaly.clone(),
     };
-    let reason = result.error.clone().unwrap_or_else(|| result.reason.clone());
+    let reason = result.failure.error.clone().unwrap_or_else(|| result.reason.clone());
     RunSummary { validity: result.validity, anomaly, reason, ..summary }
 }
 

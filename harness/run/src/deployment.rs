@@ -9,7 +9,7 @@ use labrys_catalog::clients::{AttachedCluster, ClusterSettings, NodeClock};
 use labrys_catalog::system::{System, find_other_version, find_program, find_programs, not_found};
 use labrys_config::inventory::{Machine, Obstacle, Unavailable};
 use labrys_config::run_directory::RunDirectory;
-use labrys_config::{ClockControl, TestConfig, TestbedKind};
+use labrys_config::{ClockMechanism, TestConfig, TestbedKind};
 use labrys_faults::types::{DiskKind, Family, Schedule, Scheduled};
 use labrys_host::{LIBFAKETIME_FIX, SharedNetwork, find_libfaketime};
 use labrys_nemesis::RunTag;
@@ -217,10 +217,10 @@ fn set_up(
     Ok((disks, Arc::new(cluster)))
 }
 
-fn node_clock(by: ClockControl) -> Result<NodeClock> {
+fn node_clock(by: ClockMechanism) -> Result<NodeClock> {
     match by {
-        ClockControl::Own => Ok(NodeClock::File),
-        ClockControl::Libfaketime => {
+        ClockMechanism::Own => Ok(NodeClock::File),
+        ClockMechanism::Libfaketime => {
             find_libfaketime().map(NodeClock::Libfaketime).map_err(|places| {
                 not_found("libfaketime", &places, &format!("For clock faults {LIBFAKETIME_FIX}"))
             })

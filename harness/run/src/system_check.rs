@@ -21,7 +21,7 @@ use crate::faults::start_nemesis_of_check;
 use crate::runner::child::{self, tell};
 use crate::runner::{Listener, Message, RunRequest, Runner};
 use crate::under_test::Cluster;
-use crate::under_test::trial::Trial;
+use crate::under_test::checkup::Checkup;
 use crate::workload::Source;
 
 /// The hidden command that calls [`serve`].
@@ -140,13 +140,13 @@ impl SystemCheck {
         let cluster = Arc::new(Cluster::new(system, testbed.hosts.clone(), &settings)?);
         cluster.open_logs()?;
         let faults = start_nemesis_of_check(&testbed, &cluster, directory)?;
-        let trial = Trial::new(&cluster, &faults, workload, self.recovery_timeout)
+        let checkup = Checkup::new(&cluster, &faults, workload, self.recovery_timeout)
             .run(|what, status| tell(Message::Step(what.to_owned(), status)));
         let runtime = tokio::runtime::Runtime::new()?;
-        let works = runtime.block_on(
-            cluster
-                .with_progress(trial, |step| tell(Message::Note(format!("labrys: note: {step}")))),
-        );
+        let works =
+            runtime.block_on(cluster.with_progress(checkup, |step| {
+                tell(Message::Note(format!("labrys: note: {step}")))
+            }));
         // The nodes, and whatever waits for them, end with the namespaces.
         runtime.shutdown_background();
         labrys_sanitize::output::close_all()?;

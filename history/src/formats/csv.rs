@@ -11,7 +11,7 @@ use crate::edn::plain_integer;
 use crate::json::parse_value;
 use crate::names::{Names, constant};
 use crate::reader::Reader;
-use crate::record::{Interpreter, Record, Role};
+use crate::record::{FieldKind, Interpreter, Record};
 use crate::value::without_colon;
 use crate::{Column, MAX_DEPTH, OpenCell, Value};
 
@@ -86,11 +86,11 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
             let binding = *bindings[column].get_or_insert_with(|| interpreter.binding(name));
             let role = binding.role();
             let value = read_cell_as(cell, role, &interpreter.names).map_err(&mut error)?;
-            if role.is_some_and(Role::is_data) {
+            if role.is_some_and(FieldKind::is_data) {
                 booleans.add(&value).map_err(&mut error)?;
             }
             let is_integer = matches!(value, Value::Int(_));
-            if matches!(role, Some(Role::Key | Role::Value))
+            if matches!(role, Some(FieldKind::Key | FieldKind::Value))
                 && value.as_int().is_some()
                 && *has_integers[column].get_or_insert(is_integer) != is_integer
             {
@@ -134,11 +134,11 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
 
 /// Parses a cell of a column with this role. In data, a word for null becomes a symbol, which is
 /// null only if the comparison is loose.
-fn read_cell_as(cell: &str, role: Option<Role>, names: &Names) -> Result<Value, String> {
-    let is_data = role.is_some_and(Role::is_data);
+fn read_cell_as(cell: &str, role: Option<FieldKind>, names: &Names) -> Result<Value, String> {
+    let is_data = role.is_some_and(FieldKind::is_data);
     match read_cell(cell, names) {
         number @ Value::Int(_) => Ok(number),
-        word if role == Some(Role::Key) && cell.chars().all(char::is_alphabetic) => Ok(word),
+        word if role == Some(FieldKind::Key) && cell.chars().all(char::is_alphabetic) => Ok(word),
         _ if NULL_WORDS.contains(&cell) => {
             Ok(if is_data { Value::Symbol(cell.into()) } else { Value::Nil })
         }

@@ -3,7 +3,7 @@
 //! A field such as `result` means the same as in a JSON record. The remaining fields need an
 //! option, except for Jepsen's own metadata.
 
-use super::{Binding, Content, Interpreter, Record, Role};
+use super::{Binding, Content, FieldKind, Interpreter, Record};
 use crate::answers::{is_answer, is_read_by_a_model};
 use crate::foreign::Recorded;
 use crate::order::ORIGINAL_TIME;
@@ -118,13 +118,13 @@ impl Interpreter<'_> {
         let is_mapped = self.options.fields.contains_key(name);
         let is_meaningful = match binding {
             Binding::Standard(field) => match field.role {
-                Role::Start | Role::End | Role::Duration => false,
+                FieldKind::Start | FieldKind::End | FieldKind::Duration => false,
                 role if value.is_nil() => role.is_data(),
                 _ if is_mapped => true,
-                Role::Process => !has_processes,
-                Role::F => event.f.is_empty(),
-                Role::Node => return Binding::Ignored,
-                role => !matches!(role, Role::Type | Role::Index | Role::Time),
+                FieldKind::Process => !has_processes,
+                FieldKind::F => event.f.is_empty(),
+                FieldKind::Node => return Binding::Ignored,
+                role => !matches!(role, FieldKind::Type | FieldKind::Index | FieldKind::Time),
             },
             Binding::Nested | Binding::Kept => true,
             Binding::Ignored => return binding,

@@ -4,7 +4,7 @@ use crate::options::is_same_name;
 
 /// The meaning of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Role {
+pub(crate) enum FieldKind {
     Process,
     Type,
     F,
@@ -30,40 +30,40 @@ pub(crate) enum Role {
 }
 
 /// The names of each role, in the order of the variants. Case, `_` and `-` do not matter.
-pub(super) const NAMES: [(Role, &[&str]); 22] = [
-    (Role::Process, &["process", "client", "client_id", "worker", "thread"]),
-    (Role::Type, &["type"]),
-    (Role::F, &["f", "op", "operation", "function", "method"]),
-    (Role::Key, &["key"]),
-    (Role::Value, &["value"]),
-    (Role::Result, &["result"]),
-    (Role::Expected, &["expected"]),
-    (Role::New, &["new"]),
-    (Role::From, &["from"]),
-    (Role::To, &["to"]),
-    (Role::Amount, &["amount", "delta"]),
-    (Role::Status, &["status", "outcome"]),
-    (Role::Error, &["error", "err"]),
-    (Role::Ok, &["ok", "success"]),
-    (Role::Found, &["found", "exists"]),
-    (Role::Unknown, &["unknown"]),
-    (Role::Index, &["index"]),
-    (Role::Time, &["time", "timestamp"]),
-    (Role::Start, &["start", "start_time", "call"]),
-    (Role::End, &["end", "end_time", "return"]),
-    (Role::Duration, &["duration"]),
-    (Role::Node, &["node"]),
+pub(super) const NAMES: [(FieldKind, &[&str]); 22] = [
+    (FieldKind::Process, &["process", "client", "client_id", "worker", "thread"]),
+    (FieldKind::Type, &["type"]),
+    (FieldKind::F, &["f", "op", "operation", "function", "method"]),
+    (FieldKind::Key, &["key"]),
+    (FieldKind::Value, &["value"]),
+    (FieldKind::Result, &["result"]),
+    (FieldKind::Expected, &["expected"]),
+    (FieldKind::New, &["new"]),
+    (FieldKind::From, &["from"]),
+    (FieldKind::To, &["to"]),
+    (FieldKind::Amount, &["amount", "delta"]),
+    (FieldKind::Status, &["status", "outcome"]),
+    (FieldKind::Error, &["error", "err"]),
+    (FieldKind::Ok, &["ok", "success"]),
+    (FieldKind::Found, &["found", "exists"]),
+    (FieldKind::Unknown, &["unknown"]),
+    (FieldKind::Index, &["index"]),
+    (FieldKind::Time, &["time", "timestamp"]),
+    (FieldKind::Start, &["start", "start_time", "call"]),
+    (FieldKind::End, &["end", "end_time", "return"]),
+    (FieldKind::Duration, &["duration"]),
+    (FieldKind::Node, &["node"]),
 ];
 
 /// Unit suffixes of time fields, each with the number of nanoseconds in that unit.
 const UNITS: [(&str, u32); 4] = [("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("s", 1_000_000_000)];
 
-impl Role {
+impl FieldKind {
     pub(super) fn name(self) -> &'static str {
         NAMES[self as usize].1[0]
     }
 
-    fn named(name: &str) -> Option<Role> {
+    fn named(name: &str) -> Option<FieldKind> {
         NAMES
             .iter()
             .find(|(_, names)| names.iter().any(|known| is_same_name(known, name)))
@@ -71,37 +71,49 @@ impl Role {
     }
 
     pub(crate) fn is_data(self) -> bool {
-        matches!(self, Role::Value | Role::Result | Role::Expected | Role::New | Role::From)
+        matches!(
+            self,
+            FieldKind::Value
+                | FieldKind::Result
+                | FieldKind::Expected
+                | FieldKind::New
+                | FieldKind::From
+        )
     }
 
     /// Returns whether the role belongs to a particular function, such as `cas` or `transfer`.
     pub(super) fn is_function_specific(self) -> bool {
         matches!(
             self,
-            Role::Expected | Role::New | Role::From | Role::To | Role::Amount | Role::Found
+            FieldKind::Expected
+                | FieldKind::New
+                | FieldKind::From
+                | FieldKind::To
+                | FieldKind::Amount
+                | FieldKind::Found
         )
     }
 
     pub(super) fn is_time(self) -> bool {
-        matches!(self, Role::Time | Role::Start | Role::End | Role::Duration)
+        matches!(self, FieldKind::Time | FieldKind::Start | FieldKind::End | FieldKind::Duration)
     }
 }
 
 /// A standard field: its role and, for a time, the unit in its name.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Field {
-    pub(super) role: Role,
+    pub(super) role: FieldKind,
     /// 0 if the name has no unit.
     pub(super) unit_ns: u32,
 }
 
 impl Field {
     pub(super) fn named(name: &str) -> Option<Field> {
-        if let Some(role) = Role::named(name) {
+        if let Some(role) = FieldKind::named(name) {
             return Some(Field { role, unit_ns: 0 });
         }
         let (stem, unit_ns) = split_unit(name)?;
-        let role = Role::named(stem).filter(|role| role.is_time())?;
+        let role = FieldKind::named(stem).filter(|role| role.is_time())?;
         Some(Field { role, unit_ns })
     }
 }

@@ -1,7 +1,7 @@
 //! Turns the standard fields of a record into an event or an operation.
 
 use super::outcome::is_unset;
-use super::{Content, Interpreter, NAMES, Record, Role};
+use super::{Content, FieldKind, Interpreter, NAMES, Record};
 use crate::completions::ARGUMENT;
 use crate::diagnostic::visible;
 use crate::event::unsigned;
@@ -14,7 +14,7 @@ impl Interpreter<'_> {
     /// Returns the event or the operation in `record`.
     pub(super) fn content(&mut self, record: &mut Record) -> Result<Content, Refusal> {
         let options = self.options;
-        let is_operation = record.has(Role::Start) || !record.has(Role::Type);
+        let is_operation = record.has(FieldKind::Start) || !record.has(FieldKind::Type);
         let f = self.take_function(record);
         let mut ending = record.take_ending(&f, options)?;
         // A model of the user's own sees all of a record.
@@ -22,25 +22,25 @@ impl Interpreter<'_> {
             record.check_failure(&mut ending, &f, options)?;
         }
         // This is how elle-cli reads Jepsen's histories, whose times are nanoseconds.
-        let is_in_ns = record.is_jepsen && record.has(Role::Index);
+        let is_in_ns = record.is_jepsen && record.has(FieldKind::Index);
         let mut event = ForeignEvent {
             kind: Some(ending.outcome.kind()),
             error: ending.error,
-            key: record.take(Role::Key),
+            key: record.take(FieldKind::Key),
             process: self.take_process(record)?,
             extra: std::mem::take(&mut record.extra),
             recorded: Recorded {
                 success: ending.says_ok,
-                expected: record.has(Role::Expected),
+                expected: record.has(FieldKind::Expected),
                 time_without_unit: !is_in_ns
-                    && (record.lacks_unit(Role::Start) || record.lacks_unit(Role::Time)),
-                time_of_day: record.get(Role::Start).is_some_and(times::is_time_of_day),
+                    && (record.lacks_unit(FieldKind::Start) || record.lacks_unit(FieldKind::Time)),
+                time_of_day: record.get(FieldKind::Start).is_some_and(times::is_time_of_day),
                 ..Recorded::default()
             },
             f: Some(f.clone()),
             ..ForeignEvent::default()
         };
-        if let Some(node) = record.take(Role::Node) {
+        if let Some(node) = record.take(FieldKind::Node) {
             event.extra.push((arcstr::literal!("node"), node));
         }
         let value = record.take_value(&f)?;
@@ -50,7 +50,7 @@ impl Interpreter<'_> {
         let is_transaction = f == "txn" || f.is_empty() || looks_like_transaction();
         if is_transaction {
             // It may have its results in `value`.
-            record.standard[Role::Result as usize].take_if(|result| result.is_nil());
+            record.standard[FieldKind::Result as usize].take_if(|result| result.is_nil());
         }
         let result = record.take_result(&f, value.as_ref(), &mut event)?;
         let value_is_result = !is_operation
@@ -85,7 +85,7 @@ impl Interpreter<'_> {
         value: Value,
         result: Option<Value>,
     ) -> Result<Content, Refusal> {
-        if let Some(index) = record.take(Role::Index) {
+        if let Some(index) = record.take(FieldKind::Index) {
             // Jepsen writes a negative index for an event that has none.
             event.index = unsigned(&index);
             if event.index.is_none() && index.as_int().is_none() {
@@ -94,7 +94,7 @@ impl Interpreter<'_> {
                 );
             }
         }
-        event.time = record.take_time(Role::Time)?.map(|(time, _)| time);
+        event.time = record.take_time(FieldKind::Time)?.map(|(time, _)| time);
         event.value = match result {
             None => value,
             Some(Value::Nil) if event.kind != Some(EventKind::Ok) || self.options.literal => value,
@@ -137,7 +137,9 @@ impl Interpreter<'_> {
             );
         }
         if self.options.literal {
-            completion.extra.extend(record.take(Role::Index).map(|index| ("index".into(), index)));
+            completion
+                .extra
+                .extend(record.take(FieldKind::Index).map(|index| ("index".into(), index)));
         }
         record.given.extend(completion.extra.iter().cloned());
         completion.extra.append(&mut record.returned);
@@ -161,7 +163,7 @@ impl Interpreter<'_> {
 
     /// Returns the function under the name that models use. It is empty if the record has none.
     fn take_function(&mut self, record: &mut Record) -> Text {
-        let Some(name) = record.take(Role::F) else { return Text::default() };
+        let Some(name) = record.take(FieldKind::F) else { return Text::default() };
         if let Some(f) = self.functions.get(&name) {
             return f.clone();
         }
@@ -172,7 +174,7 @@ impl Interpreter<'_> {
     }
 
     fn take_process(&self, record: &mut Record) -> Result<Option<Process>, String> {
-        let Some(name) = record.take(Role::Process) else { return Ok(None) };
+        let Some(name) = record.take(FieldKind::Process) else { return Ok(None) };
         let named = name.as_name().map(|name| Process::called(name, &self.names));
         let process = named.or_else(|| unsigned(&name).map(Process::Client));
         process.map(Some).ok_or_else(|| {
@@ -182,20 +184,24 @@ impl Interpreter<'_> {
 
     /// Returns the start and the end, which is `None` if the operation never ended.
     fn take_interval(&self, record: &mut Record) -> Result<(Time, Option<Time>), Refusal> {
-        record.standard[Role::End as usize].take_if(|end| *end == Value::Int(i64::MAX));
+        record.standard[FieldKind::End as usize].take_if(|end| *end == Value::Int(i64::MAX));
         let has_zone = |role| record.get(role).and_then(times::has_zone);
-        if has_zone(Role::Start).zip(has_zone(Role::End)).is_some_and(|(start, end)| start != end) {
+        if has_zone(FieldKind::Start)
+            .zip(has_zone(FieldKind::End))
+            .is_some_and(|(start, end)| start != end)
+        {
             return Err("expected a time zone in both the start and the end, or in neither".into());
         }
         let (start, start_has_unit) = record
-            .take_time(Role::Start)?
+            .take_time(FieldKind::Start)?
             .ok_or("expected a `type`, such as `invoke` or `ok`, or a `start` and an `end`")?;
         // A start and an end without units share one, unless they are Unix times of different
         // magnitudes.
         let is_alike = |end: Time| {
             start.number() < 1e9 || end.number() < 100.0 * start.number() || end.number() > 9e18
         };
-        let end = match (record.take_time(Role::End)?, record.take_time(Role::Duration)?) {
+        let end = match (record.take_time(FieldKind::End)?, record.take_time(FieldKind::Duration)?)
+        {
             (None, None) => return Ok((start, None)),
             (Some((end, has_unit)), _)
                 if has_unit == start_has_unit && (has_unit || is_alike(end)) =>
@@ -205,14 +211,14 @@ impl Interpreter<'_> {
             (None, Some((duration, true))) if start_has_unit => {
                 Time::Whole(start.in_ns(1).saturating_add(duration.in_ns(1)))
             }
-            _ if !start_has_unit => return Err(self.missing_unit(Role::Start)),
-            (Some(_), _) => return Err(self.missing_unit(Role::End)),
-            (None, Some(_)) => return Err(self.missing_unit(Role::Duration)),
+            _ if !start_has_unit => return Err(self.missing_unit(FieldKind::Start)),
+            (Some(_), _) => return Err(self.missing_unit(FieldKind::End)),
+            (None, Some(_)) => return Err(self.missing_unit(FieldKind::Duration)),
         };
         Ok((start, Some(end)))
     }
 
-    fn missing_unit(&self, role: Role) -> Refusal {
+    fn missing_unit(&self, role: FieldKind) -> Refusal {
         let field = self.name_without_unit(role);
         let message =
             format!("expected the name `{}` to have a unit: ns, us, ms or s", visible(&field));
@@ -222,14 +228,14 @@ impl Interpreter<'_> {
 
 impl Record {
     /// Returns whether the record has this time, and neither its name nor its value gives a unit.
-    fn lacks_unit(&self, role: Role) -> bool {
+    fn lacks_unit(&self, role: FieldKind) -> bool {
         self.units_ns[role as usize] == 0
             && self.get(role).is_some_and(|time| !times::has_unit(time))
     }
 
     /// Returns a time, unless it is missing or negative, and whether its unit is known. If it is,
     /// the time is in nanoseconds.
-    fn take_time(&mut self, role: Role) -> Result<Option<(Time, bool)>, String> {
+    fn take_time(&mut self, role: FieldKind) -> Result<Option<(Time, bool)>, String> {
         let Some(value) = self.take(role) else { return Ok(None) };
         let time = Time::of(&value).ok_or_else(|| {
             let is_number = |text: &str| text.replace([',', '.'], "").parse::<f64>().is_ok();
@@ -252,24 +258,27 @@ impl Record {
     /// Returns `value`, or the fields that stand for it in the function `f`.
     fn take_value(&mut self, f: &str) -> Result<Option<Value>, String> {
         let is_set = |role| self.get(role).is_some_and(|value| !value.is_nil());
-        let or_value =
-            |role| if is_set(role) || !self.has(Role::Value) { role } else { Role::Value };
-        let has_pair = self.get(Role::Value).and_then(Value::as_sequence).is_some();
-        let value_is_new = self.has(Role::Expected) && is_set(Role::Value) && !has_pair;
-        let roles: &[Role] = match f {
-            "cas" if is_set(Role::Expected) || is_set(Role::New) || value_is_new => {
-                &[Role::Expected, or_value(Role::New)]
+        let or_value = |role| {
+            if is_set(role) || !self.has(FieldKind::Value) { role } else { FieldKind::Value }
+        };
+        let has_pair = self.get(FieldKind::Value).and_then(Value::as_sequence).is_some();
+        let value_is_new = self.has(FieldKind::Expected) && is_set(FieldKind::Value) && !has_pair;
+        let roles: &[FieldKind] = match f {
+            "cas" if is_set(FieldKind::Expected) || is_set(FieldKind::New) || value_is_new => {
+                &[FieldKind::Expected, or_value(FieldKind::New)]
             }
-            "cas" if is_set(Role::To) => &[Role::From, Role::To],
-            "transfer" if is_set(Role::From) => &[Role::From, Role::To, or_value(Role::Amount)],
-            _ if is_set(Role::Amount)
+            "cas" if is_set(FieldKind::To) => &[FieldKind::From, FieldKind::To],
+            "transfer" if is_set(FieldKind::From) => {
+                &[FieldKind::From, FieldKind::To, or_value(FieldKind::Amount)]
+            }
+            _ if is_set(FieldKind::Amount)
                 && ["add", "increment", "decrement"].contains(&f.trim_end_matches("-and-get")) =>
             {
-                return Ok(self.take(Role::Amount));
+                return Ok(self.take(FieldKind::Amount));
             }
-            _ => return Ok(self.take(Role::Value)),
+            _ => return Ok(self.take(FieldKind::Value)),
         };
-        let part = |&role: &Role| {
+        let part = |&role: &FieldKind| {
             self.take(role).ok_or_else(|| {
                 format!("this {f} has no `{}`. Record it, as null if there is none", role.name())
             })
@@ -289,12 +298,12 @@ impl Record {
         value: Option<&Value>,
         event: &mut ForeignEvent,
     ) -> Result<Option<Value>, String> {
-        let result = self.take(Role::Result);
+        let result = self.take(FieldKind::Result);
         if !(is_read(f) || f == "contains") {
             return Ok(result);
         }
         let seen = result.as_ref().or(value).unwrap_or(&Value::Nil);
-        match self.take_flag(Role::Found)? {
+        match self.take_flag(FieldKind::Found)? {
             Some(found)
                 if f == "contains"
                     && result

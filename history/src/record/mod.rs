@@ -18,7 +18,7 @@ use std::sync::{Mutex, PoisonError};
 use rustc_hash::FxHashMap;
 use serde::de::{MapAccess, Visitor};
 
-pub(crate) use field::Role;
+pub(crate) use field::FieldKind;
 use field::{Field, NAMES};
 pub use field::{field_names, is_field_name};
 
@@ -59,7 +59,7 @@ pub(crate) enum Binding {
 
 impl Binding {
     /// Returns the role of the field, if it has one.
-    pub(crate) fn role(self) -> Option<Role> {
+    pub(crate) fn role(self) -> Option<FieldKind> {
         let Binding::Standard(field) = self else { return None };
         Some(field.role)
     }
@@ -115,13 +115,14 @@ impl<'a> Interpreter<'a> {
     /// Returns whether `record` is an event with one of Jepsen's types, and with its names for the
     /// process and the function, or else with an index and a time too.
     fn is_jepsens_event(&self, record: &Record) -> bool {
-        let kind = record.get(Role::Type).and_then(Value::as_name).and_then(EventKind::named);
-        if kind.is_none() || !record.has(Role::Process) || record.has(Role::Start) {
+        let kind = record.get(FieldKind::Type).and_then(Value::as_name).and_then(EventKind::named);
+        if kind.is_none() || !record.has(FieldKind::Process) || record.has(FieldKind::Start) {
             return false;
         }
-        let is_numbered = record.has(Role::Index) && record.has(Role::Time);
-        let is_named = |role: Role| self.bindings.contains_key(role.name());
-        record.has(Role::F) && (is_numbered || [Role::Process, Role::F].into_iter().all(is_named))
+        let is_numbered = record.has(FieldKind::Index) && record.has(FieldKind::Time);
+        let is_named = |role: FieldKind| self.bindings.contains_key(role.name());
+        record.has(FieldKind::F)
+            && (is_numbered || [FieldKind::Process, FieldKind::F].into_iter().all(is_named))
     }
 
     /// Interprets a record.
@@ -152,7 +153,7 @@ impl<'a> Interpreter<'a> {
     }
 
     /// Returns the file's name for the time with this role, which has no unit.
-    fn name_without_unit(&self, role: Role) -> Text {
+    fn name_without_unit(&self, role: FieldKind) -> Text {
         let names = self.bindings.iter().filter_map(|(name, binding)| match binding {
             Binding::Standard(field) if field.role == role && field.unit_ns == 0 => Some(name),
             _ => None,
@@ -298,8 +299,10 @@ impl Record {
     /// times, or the type of a remark.
     fn is_bare(&self, options: &ReadOptions) -> bool {
         NAMES.iter().all(|&(role, _)| match (role, self.get(role)) {
-            (_, None | Some(Value::Nil)) | (Role::Index | Role::Node, _) => true,
-            (Role::Type, Some(kind)) => matches!(options.outcome(kind), None | Some(Outcome::Info)),
+            (_, None | Some(Value::Nil)) | (FieldKind::Index | FieldKind::Node, _) => true,
+            (FieldKind::Type, Some(kind)) => {
+                matches!(options.outcome(kind), None | Some(Outcome::Info))
+            }
             _ => role.is_time(),
         })
     }
@@ -307,10 +310,10 @@ impl Record {
     /// Makes extra fields of the unknown ones that are Jepsen's metadata.
     fn keep_metadata(&mut self) {
         let name_in = |role| self.get(role).and_then(Value::as_name);
-        let is_fault = name_in(Role::Process) == Some(Process::NEMESIS);
-        let kind = name_in(Role::Type).and_then(EventKind::named);
-        let f = name_in(Role::F).unwrap_or_default().to_owned();
-        let lacks_error = kind == Some(EventKind::Fail) && !self.has(Role::Error);
+        let is_fault = name_in(FieldKind::Process) == Some(Process::NEMESIS);
+        let kind = name_in(FieldKind::Type).and_then(EventKind::named);
+        let f = name_in(FieldKind::F).unwrap_or_default().to_owned();
+        let lacks_error = kind == Some(EventKind::Fail) && !self.has(FieldKind::Error);
         self.extra.extend(self.unknown.extract_if(.., |(name, value)| {
             is_fault
                 || extras::is_metadata(name, kind)
@@ -338,19 +341,19 @@ impl Record {
         Ok(())
     }
 
-    fn has(&self, role: Role) -> bool {
+    fn has(&self, role: FieldKind) -> bool {
         self.get(role).is_some()
     }
 
-    fn get(&self, role: Role) -> Option<&Value> {
+    fn get(&self, role: FieldKind) -> Option<&Value> {
         self.standard[role as usize].as_ref()
     }
 
-    fn take(&mut self, role: Role) -> Option<Value> {
+    fn take(&mut self, role: FieldKind) -> Option<Value> {
         self.standard[role as usize].take()
     }
 
-    fn take_flag(&mut self, role: Role) -> Result<Option<bool>, String> {
+    fn take_flag(&mut self, role: FieldKind) -> Result<Option<bool>, String> {
         match self.take(role) {
             None => Ok(None),
             Some(Value::Bool(flag)) => Ok(Some(flag)),

@@ -1,6 +1,6 @@
 //! How the operation of a record has ended. The text of an error is never taken as a hint.
 
-use super::{Record, Role};
+use super::{FieldKind, Record};
 use crate::answers::is_read_by_a_model;
 use crate::diagnostic::visible;
 use crate::functions::Signature;
@@ -54,15 +54,15 @@ impl Record {
     ) -> Result<Ending, Refusal> {
         let meaning = |value: &Option<Value>| options.outcome(value.as_ref()?);
         let kind = self
-            .take(Role::Type)
+            .take(FieldKind::Type)
             .map(|kind| options.outcome(&kind).ok_or_else(|| unknown_code(&kind)))
             .transpose()?;
-        let mut status = self.take(Role::Status).filter(|status| status.as_text() != Some(""));
+        let mut status = self.take(FieldKind::Status).filter(|status| status.as_text() != Some(""));
         let error = self
-            .take(Role::Error)
+            .take(FieldKind::Error)
             .filter(|error| !is_unset(error) && options.outcome(error) != Some(Outcome::Ok));
-        let ok = self.take_flag(Role::Ok)?;
-        let is_unknown = self.take_flag(Role::Unknown)? == Some(true);
+        let ok = self.take_flag(FieldKind::Ok)?;
+        let is_unknown = self.take_flag(FieldKind::Unknown)? == Some(true);
         let of_status = meaning(&status);
         let says_ok =
             ok == Some(true) || kind == Some(Outcome::Ok) || of_status == Some(Outcome::Ok);
@@ -134,7 +134,7 @@ impl Record {
         Ok(Ending {
             outcome,
             error,
-            says_ok: says_ok || self.has(Role::Start) && kind.or(of_status).is_some(),
+            says_ok: says_ok || self.has(FieldKind::Start) && kind.or(of_status).is_some(),
         })
     }
 
@@ -148,11 +148,11 @@ impl Record {
     ) -> Result<(), Refusal> {
         // Without a key, the `value` of a get may be its key. In Jepsen's terms, that of a failure
         // only repeats the invocation's.
-        let value = self.get(Role::Value).filter(|value| {
-            let may_be_key = f != "read" && !self.has(Role::Key);
+        let value = self.get(FieldKind::Value).filter(|value| {
+            let may_be_key = f != "read" && !self.has(FieldKind::Key);
             is_read(f) && !may_be_key && !self.is_jepsen && value.as_sequence().is_none()
         });
-        let result = self.get(Role::Result).or(value).unwrap_or(&Value::Nil);
+        let result = self.get(FieldKind::Result).or(value).unwrap_or(&Value::Nil);
         let is_contradicted = match outcome {
             Outcome::PreconditionFailed => f == "cas",
             Outcome::NotFound => is_read(f),

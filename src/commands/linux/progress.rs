@@ -10,7 +10,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use labrys_checker::verdict::Validity;
 use labrys_recorded::result::RunResult;
 use labrys_run::runner::{Listener, Message};
-use labrys_run::under_test::trial::StepStatus;
+use labrys_run::under_test::checkup::StepStatus;
 use labrys_testbed::process::lock;
 
 use crate::output::sanitized;

@@ -64,7 +64,7 @@ pub fn as_performed(config: TestConfig, run: &RunDirectory) -> anyhow::Result<Te
 
 /// Prints how far a sweep has come, unless its verdict says so.
 pub fn print_sweep(result: &RunResult) {
-    if let Some(swept) = &result.sweep
+    if let Some(swept) = &result.in_campaign.sweep
         && !result.is(Validity::Valid)
     {
         println!("sweep: {swept}");
@@ -89,11 +89,14 @@ pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: 
 
 /// Prints the caveats of a series once: what all its valid runs assume and leave untested.
 pub fn print_caveats(runs: &[RunResult], system: &System) {
-    for swept in runs.iter().filter_map(|run| run.sweep.as_ref()) {
+    for swept in runs.iter().filter_map(|run| run.in_campaign.sweep.as_ref()) {
         print!("{}", swept.remarks());
     }
     let not_covered = never_covered(runs);
-    print!("{}", scope::line("assumed", runs.first().map_or(&[][..], |run| &run.assumptions)));
+    print!(
+        "{}",
+        scope::line("assumed", runs.first().map_or(&[][..], |run| &run.scope.assumptions))
+    );
     print!("{}", scope::line("not covered", &not_covered));
     print!("{}", line_of_trials(runs));
     let advice = system.description.states.iter().find_map(|(name, state)| {
@@ -247,7 +250,7 @@ fn print_next_steps(config: &TestConfig, directory: &RunDirectory, run: &Recorde
 
 impl RunSummary {
     fn of(run: &RecordedRun<'_>, directory: &RunDirectory) -> RunSummary {
-        let RunResult { seed, detected_after_s, detected_by, .. } = run.result();
+        let RunResult { seed, detection, .. } = run.result();
         let validity = run.verdict.validity;
         let deciding = run
             .verdict
@@ -261,8 +264,8 @@ impl RunSummary {
             seed,
             run_directory: directory.path().display().to_string(),
             report: run.page().display().to_string(),
-            detected_after_s,
-            detected_by,
+            detected_after_s: detection.after_s,
+            detected_by: detection.checker,
         }
     }
 }

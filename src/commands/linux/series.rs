@@ -237,10 +237,10 @@ pub fn run(
     if json {
         print_json(&to_json(&runs, &summaries, first_seed, elapsed, directory.as_ref()))?;
     }
-    let failed = runs.iter().find_map(|run| Some((run, run.error.as_ref()?)));
+    let failed = runs.iter().find_map(|run| Some((run, run.failure.error.as_ref()?)));
     let outcome = match failed {
         Some((run, error)) if validity != Validity::Invalid && interrupt::received().is_none() => {
-            let code = if run.is_usage_error { exit::USAGE } else { exit::ENVIRONMENT };
+            let code = if run.failure.is_usage_error { exit::USAGE } else { exit::ENVIRONMENT };
             Err(Failure { code, error: anyhow!("seed {}: {error}", run.seed) })
         }
         Some(_) | None => Ok(exit::of(validity)),
@@ -322,8 +322,9 @@ fn to_json(
     shown: Option<&RunDirectory>,
 ) -> Value {
     let not_valid = runs.iter().filter(|run| run.validity > Some(Validity::Valid));
-    let errors =
-        runs.iter().filter_map(|run| Some(format!("seed {}: {}", run.seed, run.error.as_ref()?)));
+    let errors = runs
+        .iter()
+        .filter_map(|run| Some(format!("seed {}: {}", run.seed, run.failure.error.as_ref()?)));
     let of_group = |Group { violation, smallest, members, .. }| {
         let seeds: Vec<_> = members.iter().map(|position| summaries[*position].seed).collect();
         json!({ "violation": violation, "seeds": seeds, "command": smallest.command })

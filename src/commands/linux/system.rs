@@ -11,7 +11,7 @@ use labrys_history::faults::Family;
 use labrys_run::runner::Message;
 use labrys_run::swarm;
 use labrys_run::system_check::{CLIENTS_LOG, SystemCheck};
-use labrys_run::under_test::trial::StepStatus;
+use labrys_run::under_test::checkup::StepStatus;
 use labrys_sanitize::shell;
 use serde_json::json;
 

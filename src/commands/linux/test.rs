@@ -183,7 +183,7 @@ fn execute(
         let announce = |result: &RunResult| progress::suspend(|| warn_of(announce(result)));
         tester.run_for(&request, Caller { announce: &announce, ..Caller::new(listener) })
     });
-    if let (Some(path), Some(_)) = (&result.run_directory, &result.error) {
+    if let (Some(path), Some(_)) = (&result.run_directory, &result.failure.error) {
         // What was recorded before the error has been checked.
         RunPrinter::new(file, false).report(&config, &RunDirectory::open(path)?, Some(pipeline))?;
     }

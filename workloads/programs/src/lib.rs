@@ -16,7 +16,7 @@
 mod checker;
 mod model;
 mod process;
-mod schedule;
+mod real_time_order;
 mod transitions;
 mod wire;
 mod worker;

@@ -17,7 +17,7 @@
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::schedule::{AHEAD, Place, Schedule, Span};
+use crate::real_time_order::{AHEAD, Place, RealTimeOrder, Span};
 
 /// The number of places that are remembered for rows aside. Beyond it, they are all forgotten.
 const MAX_PLACES: usize = 1 << 16;
@@ -81,7 +81,7 @@ struct Transition {
 
 #[derive(Default)]
 pub(crate) struct Transitions {
-    schedule: Schedule,
+    schedule: RealTimeOrder,
     /// By state and call.
     known: FxHashMap<(u32, u32), Transition>,
     successors: Vec<u32>,
@@ -113,7 +113,7 @@ struct Plan {
 
 impl Transitions {
     pub fn new(spans: &[Span]) -> Transitions {
-        Transitions { schedule: Schedule::new(spans), ..Transitions::default() }
+        Transitions { schedule: RealTimeOrder::new(spans), ..Transitions::default() }
     }
 
     /// Returns the states that `call` can lead to, if they are known.

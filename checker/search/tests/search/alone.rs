@@ -1,4 +1,4 @@
-//! Compares the guided search, the sweep and the proofs from independent values with brute force,
+//! Compares the guided search, the merged search and the proofs from independent values with brute force,
 //! each by itself; and counts their steps on histories that the other searches cannot decide.
 
 use std::collections::BTreeSet;
@@ -317,13 +317,13 @@ fn is_decided(verdict: &Verdict, level: usize, machine: &Counting<'_>) -> bool {
 }
 
 #[test]
-fn the_guided_search_and_the_sweep_each_agree_with_brute_force() {
+fn the_guided_search_and_the_merged_search_each_agree_with_brute_force() {
     // For valid and for invalid histories: how many there are, and how many were decided.
     let mut counts = [[0; 2]; 2];
     for (kind, history, level) in small_histories(&all_kinds()) {
         let is_invalid = usize::from(level < completed(&history));
         counts[is_invalid][0] += 1;
-        for algorithm in [Algorithm::Guided, Algorithm::Sweep] {
+        for algorithm in [Algorithm::Guided, Algorithm::Merged] {
             let machine = Counting::new(kind, &history, Independence::Undeclared);
             let (verdict, _) = machine.check(algorithm, 2_000);
             counts[is_invalid][1] += usize::from(is_decided(&verdict, level, &machine));
@@ -337,7 +337,7 @@ fn the_guided_search_and_the_sweep_each_agree_with_brute_force() {
 fn a_model_that_fails_in_speculation_causes_no_verdict_and_loses_none() {
     for (fails_after, (kind, history, level)) in (0..40).cycle().zip(small_histories(&all_kinds()))
     {
-        for algorithm in [Algorithm::Guided, Algorithm::Sweep, Algorithm::General] {
+        for algorithm in [Algorithm::Guided, Algorithm::Merged, Algorithm::General] {
             let machine =
                 Counting { fails_after, ..Counting::new(kind, &history, Independence::Undeclared) };
             let (verdict, _) = machine.check(algorithm, 1_000_000);

@@ -24,7 +24,7 @@ use super::{ModelChoiceError, shape};
 use crate::builtin::declaration::Declaration;
 use crate::builtin::inference::{self, Belief};
 use crate::linearizable::Linearizable;
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 use crate::types::model::{Meaning, Model, ModelError};
 
 /// The error of a removal from an empty container.
@@ -247,12 +247,12 @@ impl<D: Discipline> Model for Container<D> {
         self.initial.next().is_none().then_some(D::CLASS)
     }
 
-    fn role<'c>(&self, call: &'c ContainerCall) -> Option<Role<'c>> {
+    fn role<'c>(&self, call: &'c ContainerCall) -> Option<ClassCall<'c>> {
         Some(match call {
-            ContainerCall::Insert(value) => Role::Insert(value),
-            ContainerCall::Remove(value) => Role::Remove(value),
-            ContainerCall::RemoveAny => Role::RemoveAny,
-            ContainerCall::Empty => Role::Empty,
+            ContainerCall::Insert(value) => ClassCall::Insert(value),
+            ContainerCall::Remove(value) => ClassCall::Remove(value),
+            ContainerCall::RemoveAny => ClassCall::RemoveAny,
+            ContainerCall::Empty => ClassCall::Empty,
         })
     }
 

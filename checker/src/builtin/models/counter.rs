@@ -27,7 +27,7 @@ use crate::builtin::declaration::{
 };
 use crate::builtin::inference::{self, Belief};
 use crate::linearizable::Linearizable;
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 use crate::types::initial::Candidates;
 use crate::types::model::{Meaning, Model, ModelError};
 
@@ -196,11 +196,11 @@ impl Model for Counter {
         (self.initial == 0).then_some(Class::Counter)
     }
 
-    fn role<'c>(&self, call: &'c CounterCall) -> Option<Role<'c>> {
+    fn role<'c>(&self, call: &'c CounterCall) -> Option<ClassCall<'c>> {
         Some(match *call {
-            CounterCall::Add(amount) => Role::Add(amount),
-            CounterCall::Total(total) => Role::Total(total),
-            CounterCall::AddAndTotal(amount, total) => Role::AddAndTotal(amount, total),
+            CounterCall::Add(amount) => ClassCall::Add(amount),
+            CounterCall::Total(total) => ClassCall::Total(total),
+            CounterCall::AddAndTotal(amount, total) => ClassCall::AddAndTotal(amount, total),
         })
     }
 

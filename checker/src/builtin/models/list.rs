@@ -22,7 +22,7 @@ use crate::builtin::declaration::{
 };
 use crate::linearizable::Linearizable;
 use crate::support::persistent::Chain;
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 use crate::types::initial::Candidates;
 use crate::types::model::{Meaning, Model, ModelError};
 
@@ -171,10 +171,10 @@ impl Model for List {
         Some(Class::Register { initial: self.initial.clone() })
     }
 
-    fn role<'c>(&self, call: &'c ListCall) -> Option<Role<'c>> {
+    fn role<'c>(&self, call: &'c ListCall) -> Option<ClassCall<'c>> {
         Some(match call {
-            ListCall::Append(value) => Role::Append(value),
-            ListCall::Read(elements) => Role::Read(elements),
+            ListCall::Append(value) => ClassCall::Append(value),
+            ListCall::Read(elements) => ClassCall::Read(elements),
         })
     }
 

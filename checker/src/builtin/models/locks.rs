@@ -46,7 +46,7 @@ use crate::builtin::declaration::{
 use crate::builtin::inference;
 use crate::linearizable::Linearizable;
 use crate::types::anomaly::Anomaly;
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 use crate::types::initial::{Candidates, never_observed};
 use crate::types::model::{Meaning, Model, ModelError};
 
@@ -407,12 +407,12 @@ impl Model for Lock {
         Some(Class::Lock { is_held: self.initial.permits > 0 })
     }
 
-    fn role<'c>(&self, call: &'c LockCall) -> Option<Role<'c>> {
+    fn role<'c>(&self, call: &'c LockCall) -> Option<ClassCall<'c>> {
         Some(match call.action {
-            Action::Acquire => Role::Acquire(call.permits, call.client.as_ref()),
-            Action::Release => Role::Release(call.permits, call.client.as_ref()),
-            Action::Denied => Role::Denied,
-            Action::Unheld => Role::Unheld,
+            Action::Acquire => ClassCall::Acquire(call.permits, call.client.as_ref()),
+            Action::Release => ClassCall::Release(call.permits, call.client.as_ref()),
+            Action::Denied => ClassCall::Denied,
+            Action::Unheld => ClassCall::Unheld,
         })
     }
 

@@ -43,7 +43,7 @@ use crate::builtin::declaration::{
 };
 use crate::linearizable::Linearizable;
 use crate::support::persistent::Chain;
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 use crate::types::initial::Candidates;
 use crate::types::model::{Meaning, Model, ModelError};
 
@@ -361,10 +361,12 @@ impl Model for Log {
         (self.base == 0).then_some(Class::Log)
     }
 
-    fn role<'c>(&self, call: &'c LogCall) -> Option<Role<'c>> {
+    fn role<'c>(&self, call: &'c LogCall) -> Option<ClassCall<'c>> {
         Some(match call {
-            LogCall::Send(value, offset) => Role::Send(value, *offset),
-            LogCall::Poll(from, records, reaches_end) => Role::Poll(*from, records, *reaches_end),
+            LogCall::Send(value, offset) => ClassCall::Send(value, *offset),
+            LogCall::Poll(from, records, reaches_end) => {
+                ClassCall::Poll(*from, records, *reaches_end)
+            }
         })
     }
 

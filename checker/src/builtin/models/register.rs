@@ -24,7 +24,7 @@ use crate::builtin::declaration::{
 };
 use crate::linearizable::Linearizable;
 use crate::types::access::Access;
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 use crate::types::initial::Candidates;
 use crate::types::model::{Meaning, Model, ModelError};
 
@@ -163,7 +163,7 @@ impl Model for Register {
         Some(Class::Register { initial: self.initial.clone() })
     }
 
-    fn role<'c>(&self, call: &'c RegisterCall) -> Option<Role<'c>> {
+    fn role<'c>(&self, call: &'c RegisterCall) -> Option<ClassCall<'c>> {
         Some(call.role())
     }
 

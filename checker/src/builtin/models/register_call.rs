@@ -3,7 +3,7 @@
 use labrys_history::Value;
 
 use crate::types::access::Effect;
-use crate::types::class::Role;
+use crate::types::class::ClassCall;
 
 /// A call on a register, with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -38,13 +38,13 @@ impl RegisterCall {
         }
     }
 
-    pub(super) fn role(&self) -> Role<'_> {
+    pub(super) fn role(&self) -> ClassCall<'_> {
         match self {
-            RegisterCall::Read(value) => Role::Read(value),
-            RegisterCall::Write(value) => Role::Write(value),
-            RegisterCall::Append(value) => Role::Append(value),
-            RegisterCall::Cas { expected, new } => Role::CompareAndSet { expected, new },
-            RegisterCall::CasUnequal(expected) => Role::CompareUnequal(expected),
+            RegisterCall::Read(value) => ClassCall::Read(value),
+            RegisterCall::Write(value) => ClassCall::Write(value),
+            RegisterCall::Append(value) => ClassCall::Append(value),
+            RegisterCall::Cas { expected, new } => ClassCall::CompareAndSet { expected, new },
+            RegisterCall::CasUnequal(expected) => ClassCall::CompareUnequal(expected),
         }
     }
 

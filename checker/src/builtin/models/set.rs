@@ -35,7 +35,7 @@ use crate::builtin::inference::{self, Belief, preexisting};
 use crate::linearizable::Linearizable;
 use crate::support::persistent::Entries;
 use crate::types::access::{Access, Effect};
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 use crate::types::model::{Meaning, Model, ModelError};
 
 pub(crate) static SET: Declaration = Declaration {
@@ -350,14 +350,14 @@ impl Model for Set {
         self.initial.is_empty().then_some(Class::Set)
     }
 
-    fn role<'c>(&self, call: &'c SetCall) -> Option<Role<'c>> {
+    fn role<'c>(&self, call: &'c SetCall) -> Option<ClassCall<'c>> {
         match call {
-            SetCall::Put(member, true) => Some(Role::Insert(&member.value)),
-            SetCall::Put(member, false) => Some(Role::Remove(&member.value)),
+            SetCall::Put(member, true) => Some(ClassCall::Insert(&member.value)),
+            SetCall::Put(member, false) => Some(ClassCall::Remove(&member.value)),
             SetCall::Change(..) => None,
-            SetCall::Contains(member, answer) => Some(Role::Contains(&member.value, *answer)),
+            SetCall::Contains(member, answer) => Some(ClassCall::Contains(&member.value, *answer)),
             SetCall::Members { values, .. } => {
-                is_ascending(values).then_some(Role::Members(values))
+                is_ascending(values).then_some(ClassCall::Members(values))
             }
         }
     }

@@ -40,10 +40,10 @@
 use labrys_history::Value;
 
 use super::ranks::{Ranked, Span, sorted_by_rank};
-use super::{Answer, RankAlgorithm, RoleInterval, Wanted, conflicts, unknown};
+use super::{Answer, ClassInterval, RankAlgorithm, Wanted, conflicts, unknown};
 use crate::linearizable::impasse::{Claim, Witness};
 use crate::support::numbering::Numbering;
-use crate::types::class::Role;
+use crate::types::class::ClassCall;
 
 /// The insertion and removal of one value.
 #[derive(Clone, Copy, Debug)]
@@ -133,17 +133,17 @@ struct Mentions<'c> {
 
 impl<'c> Values<'c> {
     /// Groups `operations` by value. Returns `None` if the precondition fails. O(n).
-    pub fn new(operations: impl ExactSizeIterator<Item = RoleInterval<'c>>) -> Option<Values<'c>> {
+    pub fn new(operations: impl ExactSizeIterator<Item = ClassInterval<'c>>) -> Option<Values<'c>> {
         let mut mentions: Vec<Mentions<'c>> = Vec::new();
         let mut numbering = Numbering::for_operations(operations.len());
         let mut empties = Vec::new();
         let mut crashed_removals = Vec::new();
         for (position, operation) in (0_u32..).zip(operations) {
             let role = operation.call?;
-            let (Role::Insert(value) | Role::Remove(value)) = role else {
+            let (ClassCall::Insert(value) | ClassCall::Remove(value)) = role else {
                 match role {
-                    Role::Empty => empties.push(position),
-                    Role::RemoveAny if operation.completed.is_none() => {
+                    ClassCall::Empty => empties.push(position),
+                    ClassCall::RemoveAny if operation.completed.is_none() => {
                         crashed_removals.push(position)
                     }
                     _ => return None,
@@ -160,7 +160,7 @@ impl<'c> Values<'c> {
                 });
             }
             let of_value = &mut mentions[number];
-            let is_insert = matches!(role, Role::Insert(_));
+            let is_insert = matches!(role, ClassCall::Insert(_));
             match if is_insert { &mut of_value.insert } else { &mut of_value.remove } {
                 first @ None => *first = Some(position),
                 Some(_) if is_insert => return None,

@@ -14,8 +14,8 @@
 
 use super::counting::{Counting, Reader};
 use super::ranks::Ranked;
-use super::{Answer, RankAlgorithm, RoleInterval, Wanted};
-use crate::types::class::Role;
+use super::{Answer, ClassInterval, RankAlgorithm, Wanted};
+use crate::types::class::ClassCall;
 
 pub(super) struct Counter {
     /// Totals are in units of the increment.
@@ -26,9 +26,9 @@ pub(super) struct Counter {
 
 impl Counter {
     /// Returns `None` if the history does not meet the preconditions.
-    pub fn new(operations: &[RoleInterval<'_>]) -> Option<Counter> {
+    pub fn new(operations: &[ClassInterval<'_>]) -> Option<Counter> {
         let addend = operations.iter().find_map(|operation| match operation.call {
-            Some(Role::Add(addend) | Role::AddAndTotal(addend, _)) => Some(addend),
+            Some(ClassCall::Add(addend) | ClassCall::AddAndTotal(addend, _)) => Some(addend),
             _ => None,
         });
         let addend = addend.unwrap_or(1);
@@ -38,12 +38,12 @@ impl Counter {
         let mut counter = Counter { counting: Counting::default(), impossible: Vec::new() };
         for (position, operation) in (0_u32..).zip(operations) {
             let (total, is_addition) = match operation.call? {
-                Role::Add(number) if number == addend => {
+                ClassCall::Add(number) if number == addend => {
                     counter.counting.adds.push(position);
                     continue;
                 }
-                Role::AddAndTotal(number, total) if number == addend => (total, true),
-                Role::Total(total) => (total, false),
+                ClassCall::AddAndTotal(number, total) if number == addend => (total, true),
+                ClassCall::Total(total) => (total, false),
                 _ => return None,
             };
             let least = if is_addition { addend } else { 0 };

@@ -44,7 +44,7 @@ use rustc_hash::FxHashMap;
 use super::ranks::Ranked;
 use super::register::{Call, INITIAL, NONE, Register};
 use super::{Answer, RankAlgorithm, Wanted};
-use crate::types::class::Role;
+use crate::types::class::ClassCall;
 
 /// The ID of any value that the history cannot produce.
 const IMPOSSIBLE_VALUE: u32 = INITIAL + 1;
@@ -65,7 +65,7 @@ pub(crate) enum Kind {
 impl Kind {
     /// Infers the type from the calls. Returns `None` if an append's legality or meaning could
     /// depend on the state.
-    pub fn of<'v>(initial: &'v Value, roles: impl Iterator<Item = Role<'v>>) -> Option<Kind> {
+    pub fn of<'v>(initial: &'v Value, roles: impl Iterator<Item = ClassCall<'v>>) -> Option<Kind> {
         let mut are_texts = true;
         let mut are_vectors = true;
         let mut has_nil = false;
@@ -79,9 +79,11 @@ impl Kind {
         let mut appends_other = false;
         for role in roles {
             match role {
-                Role::Write(value) | Role::CompareAndSet { new: value, .. } => record(value),
-                Role::Append(Value::String(_)) => appends_text = true,
-                Role::Append(_) => appends_other = true,
+                ClassCall::Write(value) | ClassCall::CompareAndSet { new: value, .. } => {
+                    record(value)
+                }
+                ClassCall::Append(Value::String(_)) => appends_text = true,
+                ClassCall::Append(_) => appends_other = true,
                 _ => {}
             }
         }
@@ -162,7 +164,7 @@ impl Growing {
     /// Returns `None` if an observed value has several derivations.
     pub fn new<'v>(
         initial: &'v Value,
-        roles: impl ExactSizeIterator<Item = Option<Role<'v>>> + Clone,
+        roles: impl ExactSizeIterator<Item = Option<ClassCall<'v>>> + Clone,
     ) -> Option<Growing> {
         let kind = Kind::of(initial, roles.clone().flatten())?;
         let mut paths = Paths::new(initial);
@@ -170,13 +172,15 @@ impl Growing {
         for (position, role) in (0..).zip(roles.clone()) {
             // Observed values are resolved below, once all writes are known.
             calls.push(match role? {
-                Role::Write(value) => Call::Write(paths.write(value)?),
-                Role::Append(value) => Call::Write(paths.append(kind, value, position)?),
-                Role::CompareAndSet { expected, new } if expected != new => {
+                ClassCall::Write(value) => Call::Write(paths.write(value)?),
+                ClassCall::Append(value) => Call::Write(paths.append(kind, value, position)?),
+                ClassCall::CompareAndSet { expected, new } if expected != new => {
                     Call::CompareAndSet { expected: IMPOSSIBLE_VALUE, new: paths.write(new)? }
                 }
-                Role::CompareAndSet { .. } | Role::Read(_) => Call::Read(IMPOSSIBLE_VALUE),
-                Role::CompareUnequal(_) => Call::CompareUnequal(IMPOSSIBLE_VALUE),
+                ClassCall::CompareAndSet { .. } | ClassCall::Read(_) => {
+                    Call::Read(IMPOSSIBLE_VALUE)
+                }
+                ClassCall::CompareUnequal(_) => Call::CompareUnequal(IMPOSSIBLE_VALUE),
                 _ => return None,
             });
         }
@@ -185,18 +189,18 @@ impl Growing {
             match (call, role?) {
                 (
                     Call::Read(value),
-                    Role::Read(read) | Role::CompareAndSet { expected: read, .. },
+                    ClassCall::Read(read) | ClassCall::CompareAndSet { expected: read, .. },
                 ) => {
                     *value = paths.observed(read)?;
                 }
                 (
                     Call::CompareAndSet { expected, new },
-                    Role::CompareAndSet { expected: read, .. },
+                    ClassCall::CompareAndSet { expected: read, .. },
                 ) => {
                     *expected = paths.observed(read)?;
                     paths.before[*new as usize] = *expected;
                 }
-                (Call::CompareUnequal(value), Role::CompareUnequal(read)) => {
+                (Call::CompareUnequal(value), ClassCall::CompareUnequal(read)) => {
                     *value = paths.observed(read)?;
                     if *value >= written {
                         return None;

@@ -19,8 +19,8 @@ use rustc_hash::FxHashMap;
 
 use super::counting::{Counting, Reader};
 use super::ranks::Ranked;
-use super::{Answer, RankAlgorithm, RoleInterval, Wanted};
-use crate::types::class::Role;
+use super::{Answer, ClassInterval, RankAlgorithm, Wanted};
+use crate::types::class::ClassCall;
 
 /// Offsets are clamped to this value.
 const UNREACHED: u64 = u32::MAX as u64 - 1;
@@ -60,12 +60,12 @@ impl Offsets {
 
 impl Log {
     /// Returns `None` if a polled record was sent more than once.
-    pub fn new(operations: &[RoleInterval<'_>]) -> Option<Log> {
+    pub fn new(operations: &[ClassInterval<'_>]) -> Option<Log> {
         let max_records = operations.len() as u64;
         let mut senders: FxHashMap<&Value, (u32, bool)> = FxHashMap::default();
         let mut log = Log { sends: Vec::new(), polls: Vec::new(), impossible: Vec::new() };
         for (position, operation) in (0_u32..).zip(operations) {
-            if let Role::Send(value, offset) = operation.call? {
+            if let ClassCall::Send(value, offset) = operation.call? {
                 senders
                     .entry(value)
                     .and_modify(|(_, is_repeated)| *is_repeated = true)
@@ -78,8 +78,8 @@ impl Log {
         }
         for (position, operation) in (0_u32..).zip(operations) {
             let (from, records, reached_end) = match operation.call? {
-                Role::Send(..) => continue,
-                Role::Poll(from, records, reached_end) => (from, records, reached_end),
+                ClassCall::Send(..) => continue,
+                ClassCall::Poll(from, records, reached_end) => (from, records, reached_end),
                 _ => return None,
             };
             let mut sends = Vec::with_capacity(records.len());

@@ -12,8 +12,8 @@ use labrys_history::Value;
 use labrys_search::budget::{Exhausted, Meter};
 use rustc_hash::FxHashSet;
 
-use super::RoleInterval;
-use crate::types::class::Role;
+use super::ClassInterval;
+use crate::types::class::ClassCall;
 
 /// The number of matchings that are kept for each number of crashed operations.
 const WIDTH: usize = 3;
@@ -111,18 +111,18 @@ struct Search<'c> {
 
 /// Returns a linearization of a queue that is empty at first, if it finds one.
 pub(super) fn linearization(
-    intervals: &[RoleInterval<'_>],
+    intervals: &[ClassInterval<'_>],
     meter: &Meter<'_>,
 ) -> Result<Option<Vec<u32>>, Exhausted> {
     let mut search = Search::default();
     for (position, interval) in (0..).zip(intervals) {
         let end = interval.completed_at();
         let (list, value) = match (interval.call, end) {
-            (Some(Role::Insert(value)), Some(_)) => (&mut search.inserts, Some(value)),
-            (Some(Role::Insert(value)), None) => (&mut search.crashed_inserts, Some(value)),
-            (Some(Role::Remove(value)), Some(_)) => (&mut search.removals, Some(value)),
-            (Some(Role::Empty), Some(_)) => (&mut search.removals, None),
-            (Some(Role::RemoveAny), None) => (&mut search.crashed_removals, None),
+            (Some(ClassCall::Insert(value)), Some(_)) => (&mut search.inserts, Some(value)),
+            (Some(ClassCall::Insert(value)), None) => (&mut search.crashed_inserts, Some(value)),
+            (Some(ClassCall::Remove(value)), Some(_)) => (&mut search.removals, Some(value)),
+            (Some(ClassCall::Empty), Some(_)) => (&mut search.removals, None),
+            (Some(ClassCall::RemoveAny), None) => (&mut search.crashed_removals, None),
             (_, None) => continue,
             (_, Some(_)) => return Ok(None),
         };

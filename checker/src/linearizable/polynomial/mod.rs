@@ -33,7 +33,7 @@ use labrys_search::budget::{Account, Exhausted, Meter};
 
 use crate::linearizable::erased::Operations;
 use crate::linearizable::impasse::{Impasse, Witness, with_allowance};
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 use crate::types::interval::Interval;
 use crate::types::model::Model;
 use containers::{Containers, Values};
@@ -63,14 +63,14 @@ pub(crate) struct Checked {
     pub peak_bytes: usize,
 }
 
-/// An operation's interval and its [`Role`], such as a read or an append; `None` if it has no role.
+/// An operation's interval and its [`ClassCall`], such as a read or an append; `None` if it has no role.
 /// Intervals are closed: one operation precedes another only if it completed *strictly* before the
 /// other was invoked.
 ///
 /// An incomplete operation either never takes effect, or takes effect after its invocation and
-/// returns the result recorded in its `Role`. This includes reads and removals: in a prefix of a
+/// returns the result recorded in its `ClassCall`. This includes reads and removals: in a prefix of a
 /// history, an operation in flight has the result that it returned later.
-pub(crate) type RoleInterval<'c> = Interval<Option<Role<'c>>>;
+pub(crate) type ClassInterval<'c> = Interval<Option<ClassCall<'c>>>;
 
 /// Decides `operations` and locates any violation. Returns `None` if no algorithm applies.
 pub(crate) fn check_operations(
@@ -100,7 +100,7 @@ pub(crate) fn check_operations(
 /// Returns a linearization of a history with repeated values, if a heuristic finds one.
 fn guessed(
     class: &Class,
-    intervals: &[RoleInterval<'_>],
+    intervals: &[ClassInterval<'_>],
     meter: &Meter<'_>,
 ) -> Result<Option<Vec<u32>>, Exhausted> {
     if *class == Class::Queue {
@@ -124,7 +124,7 @@ pub(crate) fn decide<M: Model>(
     };
     let mut account = Account::open(meter);
     account.set(intervals.len() * BYTES_PER_OPERATION)?;
-    let intervals: Vec<RoleInterval<'_>> =
+    let intervals: Vec<ClassInterval<'_>> =
         intervals.iter().map(|interval| interval.with(model.role(&interval.call))).collect();
     Ok(Partition::of(&class, &intervals).and_then(|partition| partition.decide()))
 }
@@ -145,7 +145,7 @@ trait RankAlgorithm {
 
 impl<'c> Partition<'c> {
     /// Returns `None` if the history does not meet the algorithm's preconditions.
-    fn of(class: &'c Class, intervals: &[RoleInterval<'c>]) -> Option<Partition<'c>> {
+    fn of(class: &'c Class, intervals: &[ClassInterval<'c>]) -> Option<Partition<'c>> {
         Partition::with_roles(class, intervals, &|position| intervals[position as usize].call)
     }
 
@@ -154,7 +154,7 @@ impl<'c> Partition<'c> {
     fn with_roles<C>(
         class: &'c Class,
         intervals: &[Interval<C>],
-        role: &dyn Fn(u32) -> Option<Role<'c>>,
+        role: &dyn Fn(u32) -> Option<ClassCall<'c>>,
     ) -> Option<Partition<'c>> {
         let roles = (0..intervals.len() as u32).map(role);
         let by_role = || intervals.iter().zip(roles.clone()).map(|(of, role)| of.with(role));
@@ -162,7 +162,7 @@ impl<'c> Partition<'c> {
         let values = || Values::new(by_role());
         let by_rank: Box<dyn RankAlgorithm + 'c> = match class {
             Class::Register { initial }
-                if roles.clone().any(|role| matches!(role, Some(Role::Append(_)))) =>
+                if roles.clone().any(|role| matches!(role, Some(ClassCall::Append(_)))) =>
             {
                 Box::new(Growing::new(initial, roles)?)
             }
@@ -226,7 +226,7 @@ enum Wanted {
 }
 
 /// Approximate memory per operation: the interval, one or two sorted lists, and a hash entry.
-const BYTES_PER_OPERATION: usize = size_of::<RoleInterval<'static>>() + 64;
+const BYTES_PER_OPERATION: usize = size_of::<ClassInterval<'static>>() + 64;
 
 /// Returns the name of the class's algorithm, if it has one.
 fn algorithm(class: &Class) -> Option<&'static str> {

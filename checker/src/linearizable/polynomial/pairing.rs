@@ -16,10 +16,10 @@ use labrys_search::budget::{Exhausted, Meter};
 use rustc_hash::FxHashMap;
 
 use super::explain::{Goal, impasse};
-use super::{Answer, Partition, RoleInterval, Wanted};
+use super::{Answer, ClassInterval, Partition, Wanted};
 use crate::linearizable::impasse::Impasse;
 use crate::support::sort::sort_by_numbers;
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 
 /// Total work limit, in operations passed to the container algorithm.
 const STEPS: usize = 10_000_000;
@@ -27,7 +27,7 @@ const STEPS: usize = 10_000_000;
 /// Returns a linearization if some guess has one.
 pub(super) fn linearization(
     class: &Class,
-    intervals: &[RoleInterval<'_>],
+    intervals: &[ClassInterval<'_>],
     meter: &Meter<'_>,
 ) -> Result<Option<Vec<u32>>, Exhausted> {
     if !matches!(class, Class::Queue | Class::Bag) {
@@ -59,7 +59,7 @@ pub(super) fn linearization(
 
 struct Guesses<'g, 'c> {
     class: &'g Class,
-    intervals: &'g [RoleInterval<'c>],
+    intervals: &'g [ClassInterval<'c>],
     names: &'g [Value],
     meter: &'g Meter<'g>,
     steps_left: usize,
@@ -75,8 +75,8 @@ impl<'g> Guesses<'g, '_> {
         let mut on_values: FxHashMap<&Value, [Vec<u32>; 2]> = FxHashMap::default();
         for (position, interval) in (0..).zip(self.intervals) {
             match interval.call? {
-                Role::Insert(value) => on_values.entry(value).or_default()[0].push(position),
-                Role::Remove(value) => on_values.entry(value).or_default()[1].push(position),
+                ClassCall::Insert(value) => on_values.entry(value).or_default()[0].push(position),
+                ClassCall::Remove(value) => on_values.entry(value).or_default()[1].push(position),
                 _ => {}
             }
         }
@@ -108,14 +108,14 @@ impl<'g> Guesses<'g, '_> {
             .map_or((u64::MAX, 0), |completed| (completed.at, completed.index))
     }
 
-    fn renamed(&self, guess: &[u32]) -> Vec<RoleInterval<'g>> {
-        let renamed = |(interval, &name): (&RoleInterval<'_>, &u32)| {
+    fn renamed(&self, guess: &[u32]) -> Vec<ClassInterval<'g>> {
+        let renamed = |(interval, &name): (&ClassInterval<'_>, &u32)| {
             let name = &self.names[name as usize];
             let call = interval.call.and_then(|role| match role {
-                Role::Insert(_) => Some(Role::Insert(name)),
-                Role::Remove(_) => Some(Role::Remove(name)),
-                Role::RemoveAny => Some(Role::RemoveAny),
-                Role::Empty => Some(Role::Empty),
+                ClassCall::Insert(_) => Some(ClassCall::Insert(name)),
+                ClassCall::Remove(_) => Some(ClassCall::Remove(name)),
+                ClassCall::RemoveAny => Some(ClassCall::RemoveAny),
+                ClassCall::Empty => Some(ClassCall::Empty),
                 _ => None,
             });
             interval.with(call)

@@ -50,7 +50,7 @@ use super::ranks::{Ranked, Span, sorted_by_rank};
 use super::values::Values;
 use super::{Answer, RankAlgorithm, Wanted, unequal};
 use crate::linearizable::impasse::Witness;
-use crate::types::class::Role;
+use crate::types::class::ClassCall;
 
 /// No operation, or no value.
 pub(super) const NONE: u32 = u32::MAX;
@@ -88,7 +88,7 @@ impl Register {
     /// Returns `None` if the history does not meet the precondition.
     pub fn new<'v>(
         initial: &'v Value,
-        roles: impl ExactSizeIterator<Item = Option<Role<'v>>>,
+        roles: impl ExactSizeIterator<Item = Option<ClassCall<'v>>>,
     ) -> Option<Register> {
         let mut values = Values::new(initial, roles.len());
         let mut calls = Vec::with_capacity(roles.len());

@@ -1,8 +1,8 @@
 //! Sets. O(n log n), plus the total size of the whole-set reads.
 //!
 //! Two kinds of histories are decided. In the first, nothing is removed; values may be inserted
-//! repeatedly and observed by [`Role::Members`] or [`Role::Contains`]. In the second, there is no
-//! whole-set read ([`Role::Members`]), and a value that is removed has exactly one removal and at
+//! repeatedly and observed by [`ClassCall::Members`] or [`ClassCall::Contains`]. In the second, there is no
+//! whole-set read ([`ClassCall::Members`]), and a value that is removed has exactly one removal and at
 //! most one insertion. Incomplete operations are optional, and incomplete observations are dropped.
 //!
 //! **Without removals**, an order is legal if and only if each observation of a value's presence
@@ -43,8 +43,8 @@ use rustc_hash::FxHashMap;
 use labrys_history::Value;
 
 use super::ranks::{Ranked, Span, sorted_by_rank};
-use super::{Answer, RankAlgorithm, RoleInterval, Wanted};
-use crate::types::class::Role;
+use super::{Answer, ClassInterval, RankAlgorithm, Wanted};
+use crate::types::class::ClassCall;
 
 pub(super) struct Set {
     values: Vec<OnValue>,
@@ -63,7 +63,7 @@ struct OnValue {
 
 impl Set {
     /// Returns `None` if the history does not meet the preconditions.
-    pub fn new<'c>(operations: &[RoleInterval<'c>]) -> Option<Set> {
+    pub fn new<'c>(operations: &[ClassInterval<'c>]) -> Option<Set> {
         let mut set = Set { values: Vec::new(), readers: Vec::new() };
         let mut numbers: FxHashMap<&'c Value, u32> = FxHashMap::default();
         for (position, operation) in (0_u32..).zip(operations) {
@@ -75,9 +75,11 @@ impl Set {
                 number
             };
             let role = operation.call?;
-            let (Role::Insert(value) | Role::Remove(value) | Role::Contains(value, _)) = role
+            let (ClassCall::Insert(value)
+            | ClassCall::Remove(value)
+            | ClassCall::Contains(value, _)) = role
             else {
-                let Role::Members(members) = role else { return None };
+                let ClassCall::Members(members) = role else { return None };
                 let mut seen: Vec<u32> = members.iter().map(number_of).collect();
                 seen.sort_unstable();
                 seen.dedup();
@@ -87,9 +89,9 @@ impl Set {
             let number = number_of(value);
             let of_value = &mut set.values[number as usize];
             match role {
-                Role::Insert(_) => of_value.inserts.push(position),
-                Role::Contains(_, true) => of_value.present.push(position),
-                Role::Contains(_, false) => of_value.absent.push(position),
+                ClassCall::Insert(_) => of_value.inserts.push(position),
+                ClassCall::Contains(_, true) => of_value.present.push(position),
+                ClassCall::Contains(_, false) => of_value.absent.push(position),
                 _ if of_value.remove.replace(position).is_some() => return None,
                 _ => {}
             }
@@ -128,7 +130,7 @@ impl Set {
         let first_seen = self.first_seen(&readers)?;
         let by_reader =
             sorted_by_rank(self.values.len(), readers.len() as u32, |value| first_seen[value]);
-        let mut schedule = Schedule { ranked, steps: Vec::new() };
+        let mut schedule = Placement { ranked, steps: Vec::new() };
         let mut by_reader = by_reader.into_iter().peekable();
         // The greatest rank of a reader so far.
         let mut floor = 0;
@@ -164,13 +166,13 @@ impl RankAlgorithm for Set {
 }
 
 /// A placement under construction.
-struct Schedule<'r> {
+struct Placement<'r> {
     ranked: &'r Ranked,
     /// (rank, operation), in order of placement.
     steps: Vec<(u32, u32)>,
 }
 
-impl Schedule<'_> {
+impl Placement<'_> {
     /// Places an operation at the first rank from `floor` on. Returns `None` if that is outside its
     /// span.
     fn place(&mut self, operation: u32, span: Span, floor: u32) -> Option<u32> {

@@ -4,7 +4,7 @@ use labrys_history::Value;
 
 use super::register::{Call, INITIAL};
 use crate::support::numbering::Numbering;
-use crate::types::class::Role;
+use crate::types::class::ClassCall;
 
 pub(super) struct Values<'v> {
     numbers: Numbering<'v>,
@@ -57,18 +57,18 @@ impl<'v> Values<'v> {
     }
 
     /// Converts a role to a call. Returns `None` if it is not a register role.
-    pub fn call(&mut self, role: Role<'v>) -> Option<Call> {
+    pub fn call(&mut self, role: ClassCall<'v>) -> Option<Call> {
         Some(match role {
-            Role::Read(value) => Call::Read(self.observed(value)),
-            Role::Write(value) => Call::Write(self.written(value)),
+            ClassCall::Read(value) => Call::Read(self.observed(value)),
+            ClassCall::Write(value) => Call::Write(self.written(value)),
             // The value does not change, so this is a read.
-            Role::CompareAndSet { expected, new } if expected == new => {
+            ClassCall::CompareAndSet { expected, new } if expected == new => {
                 Call::Read(self.observed(expected))
             }
-            Role::CompareAndSet { expected, new } => {
+            ClassCall::CompareAndSet { expected, new } => {
                 Call::CompareAndSet { expected: self.observed(expected), new: self.written(new) }
             }
-            Role::CompareUnequal(value) => Call::CompareUnequal(self.observed(value)),
+            ClassCall::CompareUnequal(value) => Call::CompareUnequal(self.observed(value)),
             _ => return None,
         })
     }

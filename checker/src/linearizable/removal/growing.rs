@@ -24,7 +24,7 @@ use labrys_history::Value;
 
 use super::{Observers, Removal, Writes, observed, written};
 use crate::linearizable::polynomial::Kind;
-use crate::types::class::Role;
+use crate::types::class::ClassCall;
 use crate::types::interval::Interval;
 
 /// Work limit in steps: an amount per operation, plus a constant. See [`cost`].
@@ -34,7 +34,7 @@ const STEPS: (usize, usize) = (512, 1 << 16);
 pub(super) fn of_growing_register<C>(
     intervals: &[Interval<C>],
     initial: &Value,
-    roles: &[Role<'_>],
+    roles: &[ClassCall<'_>],
     limit: usize,
 ) -> Option<Removal> {
     Kind::of(initial, roles.iter().copied())?;
@@ -42,10 +42,10 @@ pub(super) fn of_growing_register<C>(
     let mut observers = Observers::default();
     for (position, role) in (0..).zip(roles) {
         match role {
-            Role::Read(_) | Role::CompareAndSet { .. } | Role::CompareUnequal(_) => {
+            ClassCall::Read(_) | ClassCall::CompareAndSet { .. } | ClassCall::CompareUnequal(_) => {
                 observers.add(position, &intervals[position as usize]);
             }
-            Role::Write(_) | Role::Append(_) => {}
+            ClassCall::Write(_) | ClassCall::Append(_) => {}
             _ => return None,
         }
     }
@@ -63,7 +63,7 @@ pub(super) fn of_growing_register<C>(
             steps_left = steps_left.checked_sub(cost(observation))?;
             let is_in_time = intervals[observer as usize].invoked_at <= overwritten_at;
             let is_bound = match observation {
-                Role::CompareUnequal(_) => is_in_time,
+                ClassCall::CompareUnequal(_) => is_in_time,
                 _ => may_show(observation, role),
             };
             if observer != position && is_bound {
@@ -78,7 +78,7 @@ pub(super) fn of_growing_register<C>(
 }
 
 /// Returns the cost, in steps, of searching the value that `observation` saw for one change.
-fn cost(observation: &Role<'_>) -> usize {
+fn cost(observation: &ClassCall<'_>) -> usize {
     match observed(observation) {
         Some(Value::String(text)) => 1 + text.len() / 128,
         Some(Value::Vector(elements) | Value::List(elements)) => 1 + elements.len() / 8,
@@ -87,14 +87,16 @@ fn cost(observation: &Role<'_>) -> usize {
 }
 
 /// Returns whether `change` may have contributed to the value that `observation` saw.
-fn may_show(observation: &Role<'_>, change: &Role<'_>) -> bool {
+fn may_show(observation: &ClassCall<'_>, change: &ClassCall<'_>) -> bool {
     let Some(observed) = observed(observation) else { return true };
     match (observed, change) {
-        (Value::String(observed), Role::Append(Value::String(text))) => observed.contains(&**text),
-        (Value::Vector(observed) | Value::List(observed), Role::Append(element)) => {
+        (Value::String(observed), ClassCall::Append(Value::String(text))) => {
+            observed.contains(&**text)
+        }
+        (Value::Vector(observed) | Value::List(observed), ClassCall::Append(element)) => {
             observed.contains(element)
         }
-        (_, Role::Append(_)) => false,
+        (_, ClassCall::Append(_)) => false,
         (observed, change) => match (observed, written(change)) {
             (Value::String(observed), Some(Value::String(text))) => observed.starts_with(&**text),
             (

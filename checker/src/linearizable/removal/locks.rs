@@ -39,7 +39,7 @@ use labrys_history::Value;
 use rustc_hash::FxHashMap;
 
 use super::{Observers, Removal};
-use crate::types::class::Role;
+use crate::types::class::ClassCall;
 use crate::types::interval::Interval;
 
 /// Stands for the acquisition of a permit that is held initially.
@@ -49,7 +49,7 @@ const INITIALLY_HELD: u32 = u32::MAX;
 /// `is_held` says whether a permit is held initially. O(n log n + bonds).
 pub(super) fn of_lock<C>(
     intervals: &[Interval<C>],
-    roles: &[Role<'_>],
+    roles: &[ClassCall<'_>],
     is_held: bool,
     limit: usize,
 ) -> Option<Removal> {
@@ -64,10 +64,10 @@ pub(super) fn of_lock<C>(
             bonds.extend([(acquisition, release), (release, acquisition)]);
         }
     }
-    let denials = (0..).zip(roles).filter(|(_, role)| **role == Role::Denied);
+    let denials = (0..).zip(roles).filter(|(_, role)| **role == ClassCall::Denied);
     let denied = Observers::of(intervals, denials.map(|(position, _)| position));
     for (position, role) in (0..).zip(roles) {
-        if matches!(role, Role::Acquire(..)) {
+        if matches!(role, ClassCall::Acquire(..)) {
             let released = release_of[position as usize]
                 .and_then(|release| intervals[release as usize].completed_at());
             let until = released.unwrap_or(u64::MAX);
@@ -86,7 +86,7 @@ pub(super) fn of_lock<C>(
 /// one, and this greedy assignment succeeds if any does.
 fn acquisitions<C>(
     intervals: &[Interval<C>],
-    roles: &[Role<'_>],
+    roles: &[ClassCall<'_>],
     is_held: bool,
 ) -> Option<Vec<(u32, u32)>> {
     // (time, is an acquisition, position). At equal times a release sorts before an acquisition,
@@ -95,9 +95,9 @@ fn acquisitions<C>(
     for (position, role) in (0..).zip(roles) {
         let interval = &intervals[position as usize];
         match (role, interval.completed) {
-            (Role::Release(..), _) => ends.push((interval.invoked_at, false, position)),
-            (Role::Acquire(..), Some(completed)) => ends.push((completed.at, true, position)),
-            (Role::Acquire(..) | Role::Denied | Role::Unheld, _) => {}
+            (ClassCall::Release(..), _) => ends.push((interval.invoked_at, false, position)),
+            (ClassCall::Acquire(..), Some(completed)) => ends.push((completed.at, true, position)),
+            (ClassCall::Acquire(..) | ClassCall::Denied | ClassCall::Unheld, _) => {}
             _ => return None,
         }
     }
@@ -110,10 +110,10 @@ fn acquisitions<C>(
     let mut found = Vec::new();
     for (_, _, position) in ends {
         match roles[position as usize] {
-            Role::Acquire(permits, client) => {
+            ClassCall::Acquire(permits, client) => {
                 free.entry((permits, client)).or_default().push(position)
             }
-            Role::Release(permits, client) => {
+            ClassCall::Release(permits, client) => {
                 found.push((position, free.get_mut(&(permits, client))?.pop()?));
             }
             _ => {}

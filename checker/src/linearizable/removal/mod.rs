@@ -13,7 +13,7 @@ use rustc_hash::FxHashMap;
 
 use labrys_history::Value;
 
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 use crate::types::interval::Interval;
 use crate::types::model::Model;
 
@@ -44,7 +44,7 @@ impl Removal {
     /// itself. That is sound for every model: dropping a pure call from a linearization leaves
     /// every other call in the same state.
     pub fn of<M: Model>(model: &M, intervals: &[Interval<M::Call>]) -> Removal {
-        let roles: Option<Vec<Role<'_>>> =
+        let roles: Option<Vec<ClassCall<'_>>> =
             intervals.iter().map(|interval| model.role(&interval.call)).collect();
         let known =
             model.class().zip(roles).and_then(|(class, roles)| of_class(&class, intervals, &roles));
@@ -57,7 +57,11 @@ impl Removal {
 }
 
 /// Returns `None` if the class has no rules, or they give too many bonds.
-fn of_class<C>(class: &Class, intervals: &[Interval<C>], roles: &[Role<'_>]) -> Option<Removal> {
+fn of_class<C>(
+    class: &Class,
+    intervals: &[Interval<C>],
+    roles: &[ClassCall<'_>],
+) -> Option<Removal> {
     let limit = limit(intervals.len());
     match class {
         Class::Register { initial } if roles.iter().any(is_append) => {
@@ -84,13 +88,13 @@ fn limit(operations: usize) -> usize {
 /// container stays empty, and observations of other values are unaffected. `Empty`, `Contains` and
 /// `Members` are pure, and can be dropped alone. A crashed removal with an unknown result must
 /// stay; if it took v, it now does not take effect.
-fn of_container(roles: &[Role<'_>]) -> Option<Removal> {
+fn of_container(roles: &[ClassCall<'_>]) -> Option<Removal> {
     // The first and last change of each value. The changes of a value are bonded in a cycle, so
     // that dropping one drops them all.
     let mut rings: FxHashMap<&Value, (u32, u32)> = FxHashMap::default();
     let mut bonds = Vec::new();
     for (position, role) in (0..).zip(roles) {
-        if let Role::Insert(value) | Role::Remove(value) = *role {
+        if let ClassCall::Insert(value) | ClassCall::Remove(value) = *role {
             let (_, last) = rings.entry(value).or_insert((position, position));
             if *last != position {
                 bonds.push((*last, position));
@@ -105,7 +109,7 @@ fn of_container(roles: &[Role<'_>]) -> Option<Removal> {
             }
         };
         match *role {
-            Role::Insert(value) | Role::Remove(value) => {
+            ClassCall::Insert(value) | ClassCall::Remove(value) => {
                 if let Some(&(first, last)) = rings.get(value)
                     && position == last
                     && first != last
@@ -113,13 +117,13 @@ fn of_container(roles: &[Role<'_>]) -> Option<Removal> {
                     bonds.push((last, first));
                 }
             }
-            Role::Contains(value, _) => with(value),
-            Role::Members(values) => values.iter().for_each(with),
-            Role::Empty | Role::RemoveAny => {}
+            ClassCall::Contains(value, _) => with(value),
+            ClassCall::Members(values) => values.iter().for_each(with),
+            ClassCall::Empty | ClassCall::RemoveAny => {}
             _ => return None,
         }
     }
-    let removable = roles.iter().map(|role| *role != Role::RemoveAny).collect();
+    let removable = roles.iter().map(|role| *role != ClassCall::RemoveAny).collect();
     Some(Removal { removable, bonds })
 }
 
@@ -141,18 +145,22 @@ fn of_container(roles: &[Role<'_>]) -> Option<Removal> {
 /// same value, because the value written does not depend on the previous state. If there is no w, o
 /// still finds the initial value. If w is in U, then o would be in U too if it observed the
 /// register, because it directly follows w. So o is a plain write, which is always legal.
-fn of_register<C>(intervals: &[Interval<C>], roles: &[Role<'_>], limit: usize) -> Option<Removal> {
+fn of_register<C>(
+    intervals: &[Interval<C>],
+    roles: &[ClassCall<'_>],
+    limit: usize,
+) -> Option<Removal> {
     let writes = Writes::of(intervals, roles);
     let mut observers: FxHashMap<&Value, Observers> = FxHashMap::default();
     let mut unequal = Observers::default();
     for (position, role) in (0..).zip(roles) {
         let interval = &intervals[position as usize];
         match *role {
-            Role::Read(value) | Role::CompareAndSet { expected: value, .. } => {
+            ClassCall::Read(value) | ClassCall::CompareAndSet { expected: value, .. } => {
                 observers.entry(value).or_default().add(position, interval);
             }
-            Role::CompareUnequal(_) => unequal.add(position, interval),
-            Role::Write(_) => {}
+            ClassCall::CompareUnequal(_) => unequal.add(position, interval),
+            ClassCall::Write(_) => {}
             _ => return None,
         }
     }
@@ -182,7 +190,7 @@ fn of_register<C>(intervals: &[Interval<C>], roles: &[Role<'_>], limit: usize) -
 }
 
 /// Returns the bonds from each observation's likely source to the observation.
-fn sources<C>(intervals: &[Interval<C>], roles: &[Role<'_>]) -> Vec<(u32, u32)> {
+fn sources<C>(intervals: &[Interval<C>], roles: &[ClassCall<'_>]) -> Vec<(u32, u32)> {
     // By value, and by whether they completed.
     let mut writes: FxHashMap<(&Value, bool), Vec<(u64, u32)>> = FxHashMap::default();
     for (position, role) in (0..).zip(roles) {
@@ -198,7 +206,7 @@ fn sources<C>(intervals: &[Interval<C>], roles: &[Role<'_>]) -> Vec<(u32, u32)> 
     for of_value in writes.values_mut() {
         of_value.sort_unstable();
     }
-    let source = |(position, role): (u32, &Role<'_>)| {
+    let source = |(position, role): (u32, &ClassCall<'_>)| {
         let value = observed(role)?;
         let completed = intervals[position as usize].completed_at().unwrap_or(u64::MAX);
         let last = |is_completed: bool| {
@@ -211,23 +219,23 @@ fn sources<C>(intervals: &[Interval<C>], roles: &[Role<'_>]) -> Vec<(u32, u32)> 
     (0..).zip(roles).filter_map(source).collect()
 }
 
-fn is_append(role: &Role<'_>) -> bool {
-    matches!(role, Role::Append(_))
+fn is_append(role: &ClassCall<'_>) -> bool {
+    matches!(role, ClassCall::Append(_))
 }
 
 /// Returns the value that a call found in the register, if any.
-fn observed<'c>(role: &Role<'c>) -> Option<&'c Value> {
+fn observed<'c>(role: &ClassCall<'c>) -> Option<&'c Value> {
     match *role {
-        Role::Read(value) | Role::CompareAndSet { expected: value, .. } => Some(value),
+        ClassCall::Read(value) | ClassCall::CompareAndSet { expected: value, .. } => Some(value),
         _ => None,
     }
 }
 
 /// Returns the value that a call writes, if any.
-fn written<'c>(role: &Role<'c>) -> Option<&'c Value> {
+fn written<'c>(role: &ClassCall<'c>) -> Option<&'c Value> {
     match *role {
-        Role::Write(value) => Some(value),
-        Role::CompareAndSet { expected, new } if expected != new => Some(new),
+        ClassCall::Write(value) => Some(value),
+        ClassCall::CompareAndSet { expected, new } if expected != new => Some(new),
         _ => None,
     }
 }
@@ -240,7 +248,7 @@ struct Writes {
 }
 
 impl Writes {
-    fn of<C>(intervals: &[Interval<C>], roles: &[Role<'_>]) -> Writes {
+    fn of<C>(intervals: &[Interval<C>], roles: &[ClassCall<'_>]) -> Writes {
         let writes = intervals.iter().zip(roles).filter(|(_, role)| written(role).is_some());
         Writes::from_intervals(writes.map(|(interval, _)| interval))
     }

@@ -28,7 +28,7 @@ use labrys_history::Value;
 use rustc_hash::FxHashMap;
 
 use super::{Observers, Removal, Writes};
-use crate::types::class::Role;
+use crate::types::class::ClassCall;
 use crate::types::interval::Interval;
 
 /// Positions of the operations on one value.
@@ -62,16 +62,18 @@ impl<'c> Values<'c> {
 /// counts once for each element.
 pub(super) fn of_set<C>(
     intervals: &[Interval<C>],
-    roles: &[Role<'_>],
+    roles: &[ClassCall<'_>],
     limit: usize,
 ) -> Option<Removal> {
     let mut values = Values::default();
     for (position, role) in (0..).zip(roles) {
         match *role {
-            Role::Insert(value) => values.on(value).adds.push(position),
-            Role::Remove(value) => values.on(value).removes.push(position),
-            Role::Contains(value, answer) => values.on(value).observers.push((position, answer)),
-            Role::Members(members) => {
+            ClassCall::Insert(value) => values.on(value).adds.push(position),
+            ClassCall::Remove(value) => values.on(value).removes.push(position),
+            ClassCall::Contains(value, answer) => {
+                values.on(value).observers.push((position, answer))
+            }
+            ClassCall::Members(members) => {
                 members.iter().for_each(|value| values.on(value).observers.push((position, true)));
             }
             _ => return None,

@@ -1,6 +1,6 @@
 //! A model wrapper that reports some of the checker's uses of the model to a callback.
 
-use labrys_checker::{Meaning, Model, ModelError, Role};
+use labrys_checker::{ClassCall, Meaning, Model, ModelError};
 use labrys_history::Operation;
 
 /// A request that the checker made to the model.
@@ -11,7 +11,7 @@ pub enum ModelCall {
     /// `describe_call`.
     Call,
     /// `role`, for which the wrapper always returns `None`.
-    Role,
+    ClassCall,
 }
 
 /// A model with a callback, `watch`, which may count the requests or panic.
@@ -54,8 +54,8 @@ impl<M: Model, W: Fn(ModelCall) + Send + Sync> Model for Watched<M, W> {
         self.model.is_finite()
     }
 
-    fn role<'c>(&'c self, _: &'c M::Call) -> Option<Role<'c>> {
-        (self.watch)(ModelCall::Role);
+    fn role<'c>(&'c self, _: &'c M::Call) -> Option<ClassCall<'c>> {
+        (self.watch)(ModelCall::ClassCall);
         None
     }
 

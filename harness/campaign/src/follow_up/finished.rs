@@ -111,7 +111,9 @@ impl<'a> Finished<'a> {
         let written = RecordedRun::read(self.config, directory).and_then(|run| run.write_report());
         match written.context("the run has no report") {
             // This error must hide neither a violation, nor the error that has ended the run.
-            Err(error) if self.result.is(Validity::Invalid) || self.result.error.is_some() => {
+            Err(error)
+                if self.result.is(Validity::Invalid) || self.result.failure.error.is_some() =>
+            {
                 self.caller.warn(format!("{error:#}"));
                 Ok(())
             }

@@ -124,7 +124,10 @@ impl Campaign {
         let options = self.agenda.slot(run.seed).options(&self.options);
         // A sweep has repeated its violations already.
         let shown_by = |run: &RunResult, violation: &Violation| {
-            run.sweep.as_ref().and(RunDirectory::open(run.directory_of(&violation.id)?).ok())
+            run.in_campaign
+                .sweep
+                .as_ref()
+                .and(RunDirectory::open(run.directory_of(&violation.id)?).ok())
         };
         let repeat = |options: &TestOptions, jobs, tester: &Tester| {
             let series = Series { jobs, ..Series::of(Seeds::repeated(run.seed, self.repetitions)) };
@@ -137,7 +140,7 @@ impl Campaign {
             || new.iter().all(|violation| shown_by(run, violation).is_some())
         {
             Vec::new()
-        } else if run.is_on_real_nodes {
+        } else if run.in_campaign.is_on_real_nodes {
             repeat(&options, Some(1), &with_real_nodes(tester))
         } else if self.options.capabilities().replays {
             // A simulated run is deterministic, so one repetition is enough.
@@ -168,7 +171,7 @@ impl Campaign {
         // later release randomizes differently.
         let options = TestOptions { out: None, seed: Some(Seed(run.seed)), ..options };
         let config = match on_real_nodes(&options) {
-            Some(real) if run.is_on_real_nodes => real,
+            Some(real) if run.in_campaign.is_on_real_nodes => real,
             Some(_) | None => configure(&options, Seed(run.seed))?.0,
         };
         let mut reproductions = BTreeMap::new();
@@ -208,7 +211,9 @@ fn with_real_nodes(tester: &Tester) -> Tester {
 /// Deletes the directories of the valid `runs` of `options`, which would otherwise fill the disk.
 pub fn prune(runs: &mut [RunResult], options: &TestOptions, tester: &Tester) {
     // Keep a sweep: it lists its points and the errors that it tolerated.
-    for run in runs.iter_mut().filter(|run| run.is(Validity::Valid) && run.sweep.is_none()) {
+    for run in
+        runs.iter_mut().filter(|run| run.is(Validity::Valid) && run.in_campaign.sweep.is_none())
+    {
         remove_if_fetched(run, tester);
     }
     if let Some(out) = &options.out

@@ -2,7 +2,7 @@
 
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_checker::violation::Violation;
-use labrys_recorded::result::{RunResult, SweepProgress, UndecidedCheck};
+use labrys_recorded::result::{InCampaign, RunResult, SweepProgress, UndecidedCheck};
 
 use super::QueuedRun;
 use super::waivers::{WHOLE_RESULT, covering};
@@ -19,15 +19,16 @@ pub(super) fn excerpt(whole: &RunResult, run: &QueuedRun) -> RunResult {
     let cut = |text: &str| text.chars().take(MAX_TEXT_CHARS).collect::<String>();
     let is_waived =
         |violation: &&Violation| covering(&run.known, &run.campaign, &violation.id).is_some();
+    let is_on_real_nodes = whole.in_campaign.is_on_real_nodes;
+    let sweep = whole.in_campaign.sweep.as_ref().map(|sweep| SweepProgress {
+        excused_errors: Vec::new(),
+        late_passes: Vec::new(),
+        ..*sweep
+    });
     let mut excerpt = RunResult {
         seed: whole.seed,
         run_directory: whole.run_directory.clone(),
-        is_on_real_nodes: whole.is_on_real_nodes,
-        sweep: whole.sweep.as_ref().map(|sweep| SweepProgress {
-            excused_errors: Vec::new(),
-            late_passes: Vec::new(),
-            ..*sweep
-        }),
+        in_campaign: InCampaign { is_on_real_nodes, sweep, ..InCampaign::default() },
         ..RunResult::default()
     };
     // A waived violation is left out, since its name might be cut and then count as new.

@@ -43,7 +43,8 @@ fn judge(gate: &Results, root: &Path, run: &RunSummary) -> Option<Validity> {
         if directory.has_first_run() {
             // Only the gate has the violations of a sweep or of the check of a fix. A campaign has
             // at most one of these for each shard.
-            let is_follow_up = |result: &&RunResult| result.sweep.is_some() || own.len() == 1;
+            let is_follow_up =
+                |result: &&RunResult| result.in_campaign.sweep.is_some() || own.len() == 1;
             own.iter().filter(is_follow_up).max_by_key(|result| result.validity)?.clone()
         } else {
             // An earlier gate may have left it, with the same seed and another violation.

@@ -388,10 +388,10 @@ impl Gate {
         let known = self.known();
         let log = self.tester.log;
         move |run| {
-            let place = if run.is_on_real_nodes { ", on real nodes" } else { "" };
+            let place = if run.in_campaign.is_on_real_nodes { ", on real nodes" } else { "" };
             let is_new = |violation: &&Violation| covering(&known, &name, &violation.id).is_none();
             let result = match run.violates.iter().find(is_new) {
-                _ if run.violates.is_empty() || run.error.is_some() => run.brief(),
+                _ if run.violates.is_empty() || run.failure.error.is_some() => run.brief(),
                 Some(violation) => {
                     interrupt::keep_violation();
                     format!("invalid: {}", violation.id)

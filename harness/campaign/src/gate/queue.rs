@@ -149,18 +149,20 @@ pub async fn serve(
 }
 
 /// Prefixes the error and the run directory with this machine's name, as `scp` would: `HOST:PATH`.
-fn with_host(run: RunResult) -> RunResult {
+fn with_host(mut run: RunResult) -> RunResult {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let host = host.trim();
     let remote = |path: &Path| format!("{host}:{}", path.display()).into();
     // Omit the run's own directory, so that `directory_of` falls back to the transferred copy.
-    let others = run.shown_in.iter().filter(|(_, path)| Some(path) != run.run_directory.as_ref());
-    RunResult {
-        shown_in: others.map(|(id, path)| (id.clone(), remote(path))).collect(),
-        run_directory: run.run_directory.as_deref().map(remote),
-        error: run.error.map(|error| format!("{host}: {error}")),
-        ..run
-    }
+    let others = run
+        .in_campaign
+        .shown_in
+        .iter()
+        .filter(|(_, path)| Some(path) != run.run_directory.as_ref());
+    run.in_campaign.shown_in = others.map(|(id, path)| (id.clone(), remote(path))).collect();
+    run.run_directory = run.run_directory.as_deref().map(remote);
+    run.failure.error = run.failure.error.map(|error| format!("{host}: {error}"));
+    run
 }
 
 fn gate_of(message: &Message) -> &str {
@@ -283,7 +285,8 @@ impl Queue {
         let archive = self.send_directory(gate, &result).await;
         let mut result = with_host(result);
         // An error can quote a whole message.
-        result.error = result.error.map(|error| text::line(error.replace('\n', " ")));
+        result.failure.error =
+            result.failure.error.map(|error| text::line(error.replace('\n', " ")));
         let line = text::line(format!("{} seed {}: {result}", run.campaign, run.seed));
         let mut queued =
             QueuedResult { campaign: run.campaign.clone(), run: result, archive, whole: None };

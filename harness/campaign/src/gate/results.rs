@@ -114,7 +114,9 @@ impl Results {
     fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
         let runs = self.campaigns.values_mut().flatten();
         let run_directories = runs.flat_map(|run| {
-            run.run_directory.iter_mut().chain(run.shown_in.iter_mut().map(|(_, path)| path))
+            run.run_directory
+                .iter_mut()
+                .chain(run.in_campaign.shown_in.iter_mut().map(|(_, path)| path))
         });
         run_directories
             .chain(self.reproductions.values_mut().map(|reproduction| &mut reproduction.file))

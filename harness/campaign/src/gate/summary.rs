@@ -193,7 +193,7 @@ impl<'a> Summary<'a> {
                     }
                 }
                 judged.push((run, validity));
-                if run.error.is_some() && first_error.is_none() {
+                if run.failure.error.is_some() && first_error.is_none() {
                     first_error = Some(format!("{name} seed {}: {run}", run.seed));
                 }
             }
@@ -220,9 +220,12 @@ impl<'a> Summary<'a> {
                 .iter()
                 .map(|(name, runs)| (name.as_str(), never_covered(runs)))
                 .insert_all(),
-            runs_on_real_nodes: all_runs.clone().filter(|run| run.is_on_real_nodes).count(),
+            runs_on_real_nodes: all_runs
+                .clone()
+                .filter(|run| run.in_campaign.is_on_real_nodes)
+                .count(),
             not_started_on_real_nodes: all_runs
-                .filter(|run| run.has_not_started_on_real_nodes)
+                .filter(|run| run.in_campaign.has_not_started_on_real_nodes)
                 .count(),
             missing_shards,
             first_error,
@@ -418,7 +421,7 @@ impl<'a> Summary<'a> {
 fn sweeps(results: &Results) -> BTreeMap<&str, SweepProgress> {
     let mut sums: BTreeMap<&str, SweepProgress> = BTreeMap::new();
     for (campaign, runs) in &results.campaigns {
-        for part in runs.iter().filter_map(|run| run.sweep.as_ref()) {
+        for part in runs.iter().filter_map(|run| run.in_campaign.sweep.as_ref()) {
             let sum = sums.entry(campaign).or_default();
             sum.tried = sum.tried.saturating_add(part.tried);
             sum.missed = sum.missed.saturating_add(part.missed);

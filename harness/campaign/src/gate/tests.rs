@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 use anyhow::anyhow;
 use labrys_checker::verdict::{Anomaly, Validity};
 use labrys_checker::violation::ViolationId;
-use labrys_recorded::result::UndecidedCheck;
+use labrys_recorded::result::{Scope, UndecidedCheck};
 
 use super::results::Reproduction;
 use super::summary::{Counts, INCOMPLETE};
@@ -68,7 +68,7 @@ fn exit_code(results: &Results) -> u8 {
 #[test]
 fn the_summary_lists_what_no_run_has_covered() {
     let lacking = |seed, gaps: [&str; 2]| RunResult {
-        not_covered: gaps.map(str::to_owned).into(),
+        scope: Scope { not_covered: gaps.map(str::to_owned).into(), ..Scope::default() },
         ..valid(seed)
     };
     let results = whole(
@@ -391,7 +391,13 @@ fn the_excerpt_of_a_result_is_small_keeps_a_new_violation_and_never_passes() {
     for (result, code) in [
         (with_failed_tests(&[&long, &format!("y{long}")]), 1),
         (with_failed_tests(&[&long]), 2),
-        (RunResult { not_covered: vec![long.clone()], ..valid(1) }, 2),
+        (
+            RunResult {
+                scope: Scope { not_covered: vec![long.clone()], ..Scope::default() },
+                ..valid(1)
+            },
+            2,
+        ),
     ] {
         let excerpt = excerpt::excerpt(&result, &run);
         assert!(serde_json::to_vec(&excerpt).expect("JSON").len() < 4_000);

@@ -271,13 +271,13 @@ impl Ledger {
         let mut state = lock(&self.state);
         state.count(campaign, result.clone());
         let is_decided = result.is(Validity::Valid) || result.is(Validity::Invalid);
-        let may_be_incomplete = !is_decided || result.sweep.is_some();
+        let may_be_incomplete = !is_decided || result.in_campaign.sweep.is_some();
         if may_be_incomplete && interrupt::received().is_some() {
             return;
         }
         let campaign = campaign.to_owned();
         let result = Box::new(result.clone());
-        let entry = if is_decided || result.obstacle.is_none() {
+        let entry = if is_decided || result.failure.obstacle.is_none() {
             Entry::Ended { campaign, result, spent: self.spent() }
         } else {
             Entry::Prevented { campaign, result }
@@ -327,7 +327,7 @@ impl Ledger {
             if repeats && waiting.is_none() {
                 (self.log)(&format!(
                     "waiting, to try seed {seed} again: {}",
-                    result.error.as_deref().unwrap_or_default()
+                    result.failure.error.as_deref().unwrap_or_default()
                 ));
                 waiting = Some(Instant::now());
             }
@@ -408,9 +408,9 @@ impl Ledger {
         };
         let mut result = tester.run_for(request, Caller { listener: &listener, ..caller });
         let attempt = lock(&began).take();
-        if result.error.is_some() && !result.is_usage_error {
+        if result.failure.error.is_some() && !result.failure.is_usage_error {
             if self.is_disk_full(campaign) {
-                result.obstacle.get_or_insert(Obstacle::Unready);
+                result.failure.obstacle.get_or_insert(Obstacle::Unready);
             }
             // The run's process may have been killed before its check.
             if let Some(attempt) = &attempt
@@ -419,7 +419,8 @@ impl Ledger {
                 && checked.is(Validity::Invalid)
             {
                 checked.add_checks_of(&result);
-                result = RunResult { is_on_real_nodes: result.is_on_real_nodes, ..checked };
+                checked.in_campaign.is_on_real_nodes = result.in_campaign.is_on_real_nodes;
+                result = checked;
             }
         }
         (result, attempt)
@@ -432,7 +433,7 @@ impl Ledger {
         has_begun: bool,
         waited: Duration,
     ) -> bool {
-        let Some(obstacle) = result.obstacle else { return false };
+        let Some(obstacle) = result.failure.obstacle else { return false };
         let state = lock(&self.state);
         let has_verdict = state
             .results
@@ -586,6 +587,6 @@ impl State {
         if !has_run {
             return false;
         }
-        interrupt::received().is_some() || results.any(|result| result.obstacle.is_some())
+        interrupt::received().is_some() || results.any(|result| result.failure.obstacle.is_some())
     }
 }

@@ -68,7 +68,7 @@ impl TestOutcome {
 /// Returns what Labrys has found. The library has already shown the test's own failure, if it
 /// `has_failed`.
 fn findings(request: &TestRequest, run: &RunResult, has_failed: bool) -> Vec<String> {
-    if let Some(error) = &run.error {
+    if let Some(error) = &run.failure.error {
         return vec![format!("labrys: {error}")];
     }
     if !run.is(Validity::Invalid) {
@@ -93,7 +93,7 @@ fn next_steps(request: &TestRequest, switches: &Switches, run: &RunResult) -> Ve
         }
     }
     // A mistake in the options has nothing to do with the seed.
-    if !run.is_usage_error {
+    if !run.failure.is_usage_error {
         lines.push(format!("repeat  {}", repeating_command(request, switches, run.seed)));
     }
     if let Some(directory) = &run.run_directory

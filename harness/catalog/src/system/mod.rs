@@ -12,7 +12,7 @@ use anyhow::Result;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::{ModelId, is_path};
 use labrys_config::inventory::Machine;
-use labrys_config::{ClockControl, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, invalid};
+use labrys_config::{ClockMechanism, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, invalid};
 use labrys_faults::types::{Condition, Family, Fault, Trigger, TriggerEvent};
 use labrys_host::NodeCommandName;
 use labrys_testbed::image;
@@ -85,7 +85,7 @@ impl System {
     /// `commands` in the description. Clock faults need a clock file or libfaketime.
     pub fn with_supported_faults(&self, config: TestConfig) -> Result<TestConfig, ConfigError> {
         let has_clock = self.description.clock_arguments.is_some()
-            || config.clock_by == ClockControl::Libfaketime
+            || config.clock_by == ClockMechanism::Libfaketime
             || !config.capabilities().has_namespaces;
         if self.has_commands_for(Some(Family::Membership)) && has_clock {
             return Ok(config);

@@ -5,7 +5,7 @@
 
 use labrys_faults::types::DiskKind;
 
-use super::{ClockControl, ConfigError, TestConfig, check};
+use super::{ClockMechanism, ConfigError, TestConfig, check};
 
 /// The only storage fault kind that a real file system supports.
 pub(super) const PLAIN_POWER_CUT: &str = "power-cut-plain";
@@ -19,7 +19,7 @@ impl TestConfig {
         match (self.disk, family) {
             (DiskKind::Ext4, "power-cut") => Some(PLAIN_POWER_CUT),
             (DiskKind::Ext4, "disk") => None,
-            (_, "resource") if self.clock_by == ClockControl::Libfaketime => {
+            (_, "resource") if self.clock_by == ClockMechanism::Libfaketime => {
                 Some("resource-processor")
             }
             _ => Some(family),

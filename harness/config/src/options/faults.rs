@@ -29,7 +29,7 @@ pub fn tolerated_families() -> impl Iterator<Item = &'static str> {
     Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum, JsonSchema,
 )]
 #[serde(rename_all = "kebab-case")]
-pub enum ClockControl {
+pub enum ClockMechanism {
     /// Use the clock control of the system under test. With `real-clock` in hosts.toml, set the
     /// machines' clocks instead
     Own,
@@ -226,7 +226,7 @@ impl TestConfig {
     /// Checks that libfaketime is used only for local nodes.
     pub(super) fn check_clock_by(&self) -> Result<(), ConfigError> {
         check(
-            self.clock_by == ClockControl::Own || self.capabilities().has_namespaces,
+            self.clock_by == ClockMechanism::Own || self.capabilities().has_namespaces,
             "clock-by",
             format!(
                 "`libfaketime` works only with --testbed netns. Remove `clock-by` for \

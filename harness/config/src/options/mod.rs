@@ -39,7 +39,7 @@ use crate::inventory::Inventory;
 
 pub use self::commands::UserCommands;
 pub use self::concurrency::{Concurrency, MIN_THREADS_FOR_TWO_WRITERS};
-pub use self::faults::{ClockControl, InboundCut, tolerated_families};
+pub use self::faults::{ClockMechanism, InboundCut, tolerated_families};
 pub use self::own_faults::{OwnFault, OwnFaults};
 pub use self::recovery::RecoveryTimeout;
 pub use self::sweep::Sweep;
@@ -389,7 +389,7 @@ options! {
     ///
     /// - `own`: the system's own clock, if the system has one.
     /// - `libfaketime`: the wall clock of each node's process.
-    @skip clock_by: ClockControl = ClockControl::Own;
+    @skip clock_by: ClockMechanism = ClockMechanism::Own;
     /// Which evidence the verdict may use
     @skip checks: Checks = Checks::All;
     /// Time for the checker, after which the verdict is unknown

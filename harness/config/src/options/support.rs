@@ -8,7 +8,7 @@ use labrys_faults::types::{
 };
 
 use super::disk::PLAIN_POWER_CUT;
-use super::{ClockControl, ConfigError, TestConfig, check, invalid};
+use super::{ClockMechanism, ConfigError, TestConfig, check, invalid};
 
 /// The reason why some faults are unsupported on remote machines.
 pub(super) const AGENT_LIMITATION: &str = "an agent acts only on its own node";
@@ -122,7 +122,7 @@ impl TestConfig {
             option,
             format!("`slow-sync-ms` must be at most {MAX_SYNC_DELAY_MS}"),
         )?;
-        if self.clock_by == ClockControl::Own {
+        if self.clock_by == ClockMechanism::Own {
             return check(
                 !needs.sets_clock_back || self.capabilities().has_virtual_time,
                 "clock-by",

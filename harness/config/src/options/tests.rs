@@ -235,9 +235,9 @@ const TWO_MACHINES: &str = "testbed = 'ssh'\n\
 
 #[test]
 fn libfaketime_requires_the_local_testbed() {
-    assert_eq!(config("").clock_by, ClockControl::Own);
+    assert_eq!(config("").clock_by, ClockMechanism::Own);
     let libfaketime = config("clock-by = 'libfaketime'");
-    assert_eq!(libfaketime.clock_by, ClockControl::Libfaketime);
+    assert_eq!(libfaketime.clock_by, ClockMechanism::Libfaketime);
     assert!(libfaketime.to_toml().contains("clock-by = \"libfaketime\"\n"));
     let cases: [(&str, &str); 7] = [
         ("testbed = 'sim'", "clock-by: `libfaketime` works only with --testbed netns"),

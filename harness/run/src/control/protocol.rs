@@ -30,7 +30,7 @@ pub enum Call {
     /// Begins a fault, and returns a `Begun`.
     Begin {
         /// The fault as in a schedule, without its times.
-        fault: Fault,
+        fault: ProgramFault,
     },
     /// Ends a fault that this program has begun, unless it has ended.
     End {
@@ -264,6 +264,17 @@ pub enum NodeState {
     Down,
     /// The node is a spare, or has been removed.
     Absent,
+}
+
+/// A fault that a program begins.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+pub struct ProgramFault {
+    /// Whether the run may be valid although this fault has no effect.
+    #[serde(default)]
+    pub optional: bool,
+    /// The fault.
+    #[serde(flatten)]
+    pub fault: Fault,
 }
 
 /// What `begin` returns.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use labrys_checker::observer::{ImpliedFaults, Reach, RequestedFaults};
-use labrys_config::{Sweep, TestConfig, name_of};
+use labrys_config::{TestConfig, name_of};
 use labrys_faults::types::{DiskFault, Effect, Evidence, Family, Fault, Nodes, RestartData};
 
 /// A fault that has ended.
@@ -65,7 +65,7 @@ pub(crate) fn implied_faults(
     }
     let is_default_run = config.require_effect.is_empty()
         && config.faults.0.is_empty()
-        && config.sweep == Sweep::OFF;
+        && config.has_scheduled_faults();
     // `all` also has the families of which the system promises nothing.
     let has_all = config.nemesis.iter().any(|entry| name_of(entry) == "all");
     let is_required = |id| requested.iter().any(|it| it.is_required && it.ids.contains(&id));

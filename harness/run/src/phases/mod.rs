@@ -35,7 +35,7 @@ pub use self::fail_fast::OnlineCheckerFn;
 use labrys_catalog::system::System;
 use labrys_config::error::ErrorKind;
 use labrys_config::run_directory::RunDirectory;
-use labrys_config::{ClockControl, NO_SYSTEM, TestConfig};
+use labrys_config::{ClockMechanism, NO_SYSTEM, TestConfig};
 
 use crate::deployment::{Deployment, blame_lost_host, only_steps_wall_clocks};
 use crate::faults::{FaultDriver, planned, possible_faults, unplanned_faults};
@@ -324,7 +324,7 @@ async fn begin<'a>(deployment: &mut Deployment, test: Test<'a>) -> Result<Active
     tokio::task::block_in_place(|| deployment.prepare_machines())?;
     let active = ActiveRun::start(test, deployment, commands, first_digests, start_time)?;
     active.record_plan()?;
-    if config.clock_by == ClockControl::Libfaketime
+    if config.clock_by == ClockMechanism::Libfaketime
         || only_steps_wall_clocks(config, &cluster.system, &plan.possible())
     {
         active.record(Observation::MonotonicClocksSpared)?;

@@ -10,7 +10,7 @@
 //! [`with_defaults`] adds the others. An option that cannot be applied is an error.
 
 use labrys_catalog::system::System;
-use labrys_config::{ClockControl, ConfigError, TestConfig, TestOptions, invalid, name_of};
+use labrys_config::{ClockMechanism, ConfigError, TestConfig, TestOptions, invalid, name_of};
 use labrys_faults::plan::FaultKind;
 use labrys_faults::types::{DiskKind, Family};
 use labrys_seed::Seed;
@@ -189,7 +189,7 @@ fn implied_by(options: &TestOptions, system: &System) -> TestOptions {
         // Few systems fsync their directories, because common file systems do not require it.
         disk: Some(DiskKind::Journaled),
         clock_by: (has_clock_faults && !has_own_clock && is_local)
-            .then_some(ClockControl::Libfaketime),
+            .then_some(ClockMechanism::Libfaketime),
         failover_time: description.failover(options.option.as_deref().unwrap_or_default()),
         model: description.models.get(&workload).cloned(),
         workload: Some(workload),
@@ -222,6 +222,3 @@ fn named_kinds(nemesis: &[String]) -> Vec<String> {
         vec!["all".to_owned()]
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -18,7 +18,7 @@ use labrys_testbed::namespaces::{self, Entered, TestNamespaces};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::under_test::trial::StepStatus;
+use crate::under_test::checkup::StepStatus;
 
 /// The time between two reports of progress: often enough for a counter on a terminal to look
 /// alive.

@@ -21,7 +21,7 @@ use std::time::Duration;
 use labrys_catalog::description::{Choice, ClientKind, Description};
 use labrys_checker::is_path;
 use labrys_config::{
-    ClockControl, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestOptions,
+    ClockMechanism, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestOptions,
     is_valid_consistency, merge_options, name_of, tolerated_families,
 };
 use labrys_faults::plan::{FaultKind, MINIMUM_INTERVAL_MS, TRIAL, Window};
@@ -673,7 +673,7 @@ impl<'a> Swarm<'a> {
         }
         // Under libfaketime, the clock jumps slightly whenever its rate changes, so using it counts
         // as choosing `clock-jump`.
-        if self.given.clock_by == Some(ClockControl::Libfaketime) {
+        if self.given.clock_by == Some(ClockMechanism::Libfaketime) {
             names.insert("clock-jump");
         }
         names.extend(self.given.inbound_cut.map(liveness_check));

@@ -1,13 +1,14 @@
 //! The system under test while it runs: starting, observing and stopping it.
 //!
 //! - [`Cluster`]: a system running on a testbed.
-//! - [`trial`]: `labrys system check`.
+//! - [`checkup`]: `labrys system check`.
 //!
 //! This module names no particular system and injects no faults. The nemesis restarts killed nodes
 //! itself, from their `DaemonSpec`.
 
 mod agreement;
 mod changes;
+pub mod checkup;
 mod cluster;
 mod fresh_keys;
 mod image;
@@ -17,7 +18,6 @@ mod processes;
 mod restart;
 mod roles;
 mod states;
-pub mod trial;
 mod wait;
 mod watcher;
 

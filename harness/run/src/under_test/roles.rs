@@ -1,4 +1,4 @@
-//! [`Roles`]: what the samples of the nodes prove about when their roles have changed.
+//! [`LeaderSamples`]: what the samples of the nodes prove about when their roles have changed.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -27,14 +27,14 @@ impl Sample {
 
 /// The samples of all nodes.
 #[derive(Debug, Default)]
-pub(super) struct Roles {
+pub(super) struct LeaderSamples {
     last: BTreeMap<String, Sample>,
     /// Each sample that does not continue the one before, and when that one was asked for.
     changes: Vec<(String, Instant, Sample)>,
     has_seen_leader: bool,
 }
 
-impl Roles {
+impl LeaderSamples {
     /// Adds a sample, and returns the one before.
     pub(super) fn add(&mut self, node: &str, sample: Sample) -> Option<Sample> {
         self.has_seen_leader |= sample.leads;
@@ -88,7 +88,7 @@ mod tests {
     fn a_change_lies_between_the_two_samples_that_differ() {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
-        let mut roles = Roles::default();
+        let mut roles = LeaderSamples::default();
         for (ms, leads, term) in [(0, false, 1), (100, false, 1), (600, false, 2), (700, true, 3)] {
             roles.add("n1", Sample { asked: at(ms), answered: at(ms + 10), leads, term });
         }
@@ -109,7 +109,7 @@ mod tests {
     fn only_a_term_proves_a_role_between_two_distant_samples() {
         let start = Instant::now();
         for (term, gaps) in [(0, 1), (3, 0)] {
-            let mut roles = Roles::default();
+            let mut roles = LeaderSamples::default();
             for ms in [0, 500, 9_000] {
                 let at = start + Duration::from_millis(ms);
                 roles.add("n1", Sample { asked: at, answered: at, leads: false, term });

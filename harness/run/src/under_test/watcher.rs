@@ -21,7 +21,7 @@ use tokio::task::{JoinError, JoinSet};
 use super::changes::Changes;
 use super::offset::{ClockOffset, Uptime};
 use super::processes::last_lines;
-use super::roles::{Roles, Sample};
+use super::roles::{LeaderSamples, Sample};
 use super::states::{self, StateTracker, TrackedState};
 use super::{ClusterSignals, NodeExit, Processes};
 
@@ -85,7 +85,7 @@ struct Shared {
     views: Mutex<Vec<Option<View>>>,
     groups: Vec<GroupState>,
     seen: Mutex<Vec<Observation>>,
-    roles: Mutex<Roles>,
+    roles: Mutex<LeaderSamples>,
     failure: Mutex<Option<anyhow::Error>>,
     /// The exits already reported, as (node, PID, start time).
     exits_reported: Mutex<BTreeSet<(usize, i32, u64)>>,
@@ -138,9 +138,9 @@ impl Shared {
 }
 
 /// Turns the roles of the nodes that have no status into observations of a [`Watcher`].
-pub(super) struct RoleRecorder(Arc<Shared>);
+pub(super) struct LeaderRecorder(Arc<Shared>);
 
-impl RoleRecorder {
+impl LeaderRecorder {
     pub(super) fn record(&self, node: usize, sample: Sample) {
         self.0.record_role(node, sample);
     }
@@ -203,8 +203,8 @@ impl Watcher {
         Watcher { shared, changes, tasks }
     }
 
-    pub(super) fn role_recorder(&self) -> RoleRecorder {
-        RoleRecorder(Arc::clone(&self.shared))
+    pub(super) fn leader_recorder(&self) -> LeaderRecorder {
+        LeaderRecorder(Arc::clone(&self.shared))
     }
 
     /// Starts to poll a node's log file and the named states that its description defines. This

@@ -8,7 +8,7 @@ use labrys_faults::types::{ActiveFault, Effect, Family};
 use labrys_host::{CommandLine, DaemonSpec, MembershipCommands};
 use labrys_sort::SharedSort as _;
 
-use super::steps::{self, Change, Members, MembershipStep, Role};
+use super::steps::{self, Change, Members, MembershipStep, Standing};
 use crate::inject::application::run;
 use crate::inject::injector::{Node, StepError, StepResult};
 use crate::inject::journal::Entry;
@@ -86,7 +86,7 @@ impl<'a> Cluster<'a> {
     ///
     /// # Errors
     /// The roles were not reached in time. The error describes the change that is missing.
-    pub fn settle(&self, wanted: &BTreeMap<String, Role>, mut mode: ChangeMode) -> StepResult {
+    pub fn settle(&self, wanted: &BTreeMap<String, Standing>, mut mode: ChangeMode) -> StepResult {
         // Each round of steps has a short timeout. Start another round as long as the last one made
         // progress, up to this deadline.
         let ends_us = machine_us() + self.node.run.timeouts.settle_ms / 2 * 1_000;
@@ -101,7 +101,7 @@ impl<'a> Cluster<'a> {
 
     fn take_steps(
         &self,
-        wanted: &BTreeMap<String, Role>,
+        wanted: &BTreeMap<String, Standing>,
         mode: &mut ChangeMode,
         has_progressed: &mut bool,
     ) -> StepResult {
@@ -232,7 +232,7 @@ impl<'a> Cluster<'a> {
     fn seen(
         &self,
         members: &Members,
-        wanted: &BTreeMap<String, Role>,
+        wanted: &BTreeMap<String, Standing>,
     ) -> BTreeMap<String, steps::Node> {
         let node = |(name, commands): (&&str, &&MembershipCommands)| {
             let wanted = *wanted.get(*name)?;

@@ -33,7 +33,7 @@ use labrys_host::CLIENTS;
 use labrys_sort::InsertAll as _;
 
 use self::cluster::{ChangeMode, Cluster};
-use self::steps::Role;
+use self::steps::Standing;
 use super::injector::{Injector, Node, StepResult};
 use super::state::RunState;
 
@@ -62,7 +62,7 @@ impl Injector for Membership {
         cap_roles(
             &mut wanted,
             target,
-            if *change == MembershipChange::Demote { Role::Learner } else { Role::Out },
+            if *change == MembershipChange::Demote { Standing::Learner } else { Standing::Out },
         );
         let is_replaced = |name: &String| {
             let mut others = node.run.active_except(node.fault_id());
@@ -70,7 +70,7 @@ impl Injector for Membership {
                 .any(|other| is_replacing(other) && other.resolved.nodes().contains(&name.as_str()))
         };
         let has_vote =
-            |(name, role): &(&String, &Role)| **role == Role::Voter && !is_replaced(name);
+            |(name, role): &(&String, &Standing)| **role == Standing::Voter && !is_replaced(name);
         let voters = wanted.iter().filter(has_vote).count();
         if voters <= wanted.len() / 2 {
             let detail = format!("only {voters} of {} nodes would have a vote", wanted.len());
@@ -137,15 +137,16 @@ fn is_replacing(fault: &ActiveFault) -> bool {
 
 /// Returns the role of each node under the other active faults. The result does not depend on the
 /// order of those faults.
-fn wanted(node: &Node<'_>) -> BTreeMap<String, Role> {
-    let mut wanted = cluster_nodes(node.run).map(|node| (node.clone(), Role::Voter)).insert_all();
+fn wanted(node: &Node<'_>) -> BTreeMap<String, Standing> {
+    let mut wanted =
+        cluster_nodes(node.run).map(|node| (node.clone(), Standing::Voter)).insert_all();
     for other in node.run.active_except(node.fault_id()).filter(|other| !was_refused(other)) {
         match &other.resolved {
             Fault::Membership { target, change: MembershipChange::Remove } => {
-                cap_roles(&mut wanted, target, Role::Out);
+                cap_roles(&mut wanted, target, Standing::Out);
             }
             Fault::Membership { target, change: MembershipChange::Demote } => {
-                cap_roles(&mut wanted, target, Role::Learner);
+                cap_roles(&mut wanted, target, Standing::Learner);
             }
             _ => {}
         }
@@ -154,7 +155,7 @@ fn wanted(node: &Node<'_>) -> BTreeMap<String, Role> {
 }
 
 /// Lowers the roles of `nodes` to at most `max_role`.
-fn cap_roles(wanted: &mut BTreeMap<String, Role>, nodes: &[String], max_role: Role) {
+fn cap_roles(wanted: &mut BTreeMap<String, Standing>, nodes: &[String], max_role: Standing) {
     for (_, role) in wanted.iter_mut().filter(|(name, _)| nodes.contains(name)) {
         *role = max_role.min(*role);
     }

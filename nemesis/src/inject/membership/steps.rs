@@ -37,9 +37,9 @@ pub(super) struct Member {
     pub role: String,
 }
 
-/// A node's role in the cluster, in ascending order.
+/// A node's standing in the cluster, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Role {
+pub(super) enum Standing {
     Out,
     Learner,
     Voter,
@@ -49,7 +49,7 @@ pub(super) enum Role {
 pub(super) struct Node {
     /// Its address, as it appears in the member list.
     pub address: String,
-    pub wanted: Role,
+    pub wanted: Standing,
     /// The member id that its process reports, if it responds.
     pub identity: Option<u64>,
 }
@@ -123,11 +123,11 @@ impl Members {
         self.members.iter().find(|member| member.address == address)
     }
 
-    pub fn role_at(&self, address: &str) -> Role {
+    pub fn role_at(&self, address: &str) -> Standing {
         match self.member_at(address).map(|member| member.role.as_str()) {
-            None => Role::Out,
-            Some("voter") => Role::Voter,
-            Some(_) => Role::Learner,
+            None => Standing::Out,
+            Some("voter") => Standing::Voter,
+            Some(_) => Standing::Learner,
         }
     }
 }
@@ -142,22 +142,24 @@ pub(super) fn next(members: &Members, nodes: &BTreeMap<String, Node>) -> Members
     for (name, node) in nodes {
         let current_role = members.role_at(&node.address);
         match (members.member_at(&node.address), node.wanted) {
-            (None, Role::Out) => {}
+            (None, Standing::Out) => {}
             (None, _) => newcomers.push((name, node)),
-            (Some(member), Role::Out) => change.remove.push(member.id),
-            (Some(member), Role::Learner) if current_role == Role::Voter => {
+            (Some(member), Standing::Out) => change.remove.push(member.id),
+            (Some(member), Standing::Learner) if current_role == Standing::Voter => {
                 change.demote.push(member.id)
             }
-            (Some(member), Role::Voter) if current_role == Role::Learner => match node.identity {
-                Some(id) if id == member.id => change.promote.push(member.id),
-                Some(_) => return MembershipStep::Start { node: name.clone(), id: member.id },
-                None => {
-                    return MembershipStep::Wait(format!(
-                        "{name} does not identify as member {}",
-                        member.id
-                    ));
+            (Some(member), Standing::Voter) if current_role == Standing::Learner => {
+                match node.identity {
+                    Some(id) if id == member.id => change.promote.push(member.id),
+                    Some(_) => return MembershipStep::Start { node: name.clone(), id: member.id },
+                    None => {
+                        return MembershipStep::Wait(format!(
+                            "{name} does not identify as member {}",
+                            member.id
+                        ));
+                    }
                 }
-            },
+            }
             (Some(_), _) => {}
         }
     }
@@ -212,18 +214,18 @@ mod tests {
         let node = |id| {
             (
                 format!("n{id}"),
-                Node { address: address(id), wanted: Role::Voter, identity: Some(id) },
+                Node { address: address(id), wanted: Standing::Voter, identity: Some(id) },
             )
         };
         Cluster { members, nodes: (1..=count).map(node).collect() }
     }
 
     impl Cluster {
-        fn want(&mut self, node: &str, wanted: Role) {
+        fn want(&mut self, node: &str, wanted: Standing) {
             self.nodes.get_mut(node).unwrap().wanted = wanted;
         }
 
-        fn role_of(&self, node: &str) -> Role {
+        fn role_of(&self, node: &str) -> Standing {
             self.members.role_at(&self.nodes[node].address)
         }
 
@@ -286,19 +288,19 @@ mod tests {
             "a snapshot"
         );
         // Changes are still requested: a correct cluster rejects unsafe ones.
-        old.want("n2", Role::Out);
+        old.want("n2", Standing::Out);
         assert!(matches!(step(&old, &new), MembershipStep::Change(_)));
     }
 
     #[test]
     fn a_removed_node_rejoins_with_a_new_id_and_an_empty_disk() {
         let mut cluster = cluster(3);
-        cluster.want("n2", Role::Out);
+        cluster.want("n2", Standing::Out);
         let remove = Change { remove: vec![2], ..Change::default() };
         assert_eq!(next(&cluster.members, &cluster.nodes), MembershipStep::Change(remove.clone()));
         cluster.apply(&MembershipStep::Change(remove));
         assert_eq!(next(&cluster.members, &cluster.nodes), MembershipStep::Settled);
-        cluster.want("n2", Role::Voter);
+        cluster.want("n2", Standing::Voter);
         let steps = [
             MembershipStep::Start { node: "n2".to_owned(), id: 4 },
             MembershipStep::Add { node: "n2".to_owned(), id: 4 },
@@ -314,7 +316,7 @@ mod tests {
     #[test]
     fn the_next_step_waits_for_pending_changes_and_unresponsive_members() {
         let mut cluster = cluster(3);
-        cluster.want("n2", Role::Learner);
+        cluster.want("n2", Standing::Learner);
         for (joint, committed) in [(true, true), (false, false)] {
             let members = Members { joint, committed, ..cluster.members.clone() };
             assert!(matches!(next(&members, &cluster.nodes), MembershipStep::Wait(_)));
@@ -322,7 +324,7 @@ mod tests {
         let demote = MembershipStep::Change(Change { demote: vec![2], ..Change::default() });
         assert_eq!(next(&cluster.members, &cluster.nodes), demote);
         cluster.apply(&demote);
-        cluster.want("n2", Role::Voter);
+        cluster.want("n2", Standing::Voter);
         cluster.nodes.get_mut("n2").unwrap().identity = None;
         assert!(matches!(next(&cluster.members, &cluster.nodes), MembershipStep::Wait(_)));
     }
@@ -345,7 +347,7 @@ mod tests {
             let mut rng = Seed(seed).rng();
             let mut cluster = cluster(5);
             for (number, role_index) in goals {
-                let wanted = [Role::Out, Role::Learner, Role::Voter][usize::from(role_index)];
+                let wanted = [Standing::Out, Standing::Learner, Standing::Voter][usize::from(role_index)];
                 cluster.want(&format!("n{number}"), wanted);
                 // Sometimes the goal changes before it is reached.
                 for _ in 0..rng.random_range(0..60) {

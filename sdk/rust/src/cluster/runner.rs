@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::fmt::Display;
-use std::io::{self, BufRead as _, BufReader};
+use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::panic::{self, AssertUnwindSafe, Location};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -190,7 +190,13 @@ fn expects_panic(test: &str) -> bool {
 fn show(output: impl io::Read) {
     let lines = BufReader::new(output).split(b'\n').map_while(Result::ok);
     for line in lines.skip_while(Vec::is_empty).filter(|line| line != b"running 1 test") {
-        eprintln!("{}", String::from_utf8_lossy(&line));
+        let line = String::from_utf8_lossy(&line);
+        if line.starts_with("labrys: ") {
+            // Progress must not wait for the end of the test, as what libtest captures does.
+            let _ = writeln!(io::stderr(), "{line}");
+        } else {
+            eprintln!("{line}");
+        }
     }
 }
 

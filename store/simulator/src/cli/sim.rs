@@ -215,7 +215,7 @@ fn conclude(options: &Options, runs: &[RunResult]) -> Result<Validity> {
         record(&options.clone().resolve(Seed(run.seed))?)?;
     }
     if worst != Validity::Invalid
-        && let Some(run) = runs.iter().find(|run| run.error.is_some())
+        && let Some(run) = runs.iter().find(|run| run.failure.error.is_some())
     {
         bail!("seed {} has no verdict", run.seed);
     }

@@ -137,7 +137,7 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
     });
     print_result(&table, arguments.json.then_some(&json))?;
     let failed: Vec<_> =
-        defective.iter().chain(&correct).filter(|run| run.result.error.is_some()).collect();
+        defective.iter().chain(&correct).filter(|run| run.result.failure.error.is_some()).collect();
     if let Some(first) = failed.first() {
         bail!(
             "{} of the runs ended without a verdict; the first: {}",
@@ -293,7 +293,7 @@ fn found(defective: &[Outcome]) -> usize {
 fn false_alarms(correct: &[Outcome]) -> usize {
     correct
         .iter()
-        .filter(|run| run.result.error.is_none() && !run.result.is(Validity::Valid))
+        .filter(|run| run.result.failure.error.is_none() && !run.result.is(Validity::Valid))
         .count()
 }
 
@@ -332,7 +332,7 @@ fn row(outcomes: &[Outcome], in_process: bool) -> String {
     let name = outcomes[0].case.name();
     let times = detection_times(&results(outcomes));
     let by: BTreeSet<&str> =
-        outcomes.iter().filter_map(|run| run.result.detected_by.as_deref()).collect();
+        outcomes.iter().filter_map(|run| run.result.detection.checker.as_deref()).collect();
     let by = by.into_iter().collect::<Vec<_>>().join(", ");
     let mut text = format!("`{name}` | {}/{} | {times} | {by}", found(outcomes), outcomes.len());
     if in_process {

@@ -28,8 +28,8 @@ pub fn perform(file: &DefectFile, case: Case, arguments: &Arguments) -> anyhow::
     outcome.result.validity = Some(Validity::Invalid);
     outcome.result.seed = config.test.seed.0;
     outcome.result.violates = vec![violation.clone()];
-    outcome.result.detected_after_s = Some(simulated_s);
-    outcome.result.detected_by = Some(violation.id.checker.clone());
+    outcome.result.detection.after_s = Some(simulated_s);
+    outcome.result.detection.checker = Some(violation.id.checker.clone());
     // Shrinking one run per defect is enough.
     if case.is_defective
         && case.seed == arguments.first_seed

@@ -48,7 +48,7 @@ use crate::builtin::declaration::{
 use crate::linearizable::Linearizable;
 use crate::support::persistent::Entries;
 use crate::types::access::{self, Access};
-use crate::types::class::{Class, Role};
+use crate::types::class::{Class, ClassCall};
 use crate::types::model::{Influence, Meaning, Model, ModelError};
 use parts::Parts;
 
@@ -232,7 +232,7 @@ impl Model for Map {
         self.parts.registers.clone().map(|initial| Class::Register { initial })
     }
 
-    fn role<'c>(&self, call: &'c MapCall) -> Option<Role<'c>> {
+    fn role<'c>(&self, call: &'c MapCall) -> Option<ClassCall<'c>> {
         let [step] = call.as_slice() else { return None };
         Some(step.action.role())
     }

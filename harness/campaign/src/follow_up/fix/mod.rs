@@ -81,7 +81,7 @@ impl FixCheck<'_> {
             return self.vary(violation, pending);
         }
         let swept = self.sweep();
-        let points = swept.sweep.clone().unwrap_or_default();
+        let points = swept.in_campaign.sweep.clone().unwrap_or_default();
         let hit_few_points = points.tried == 0 || points.missed > points.tried;
         // Do not insist on a sweep that cannot hit this system's messages. That may be why the user
         // chose other faults.

@@ -201,11 +201,9 @@ impl Sweeper<'_> {
         {
             let kind = UnknownKind::NothingTested;
             state.undecided.push(UndecidedCheck::new(SWEEP, kind, "no point was tried"));
-            return Ok(RunResult {
-                undecided: state.undecided,
-                sweep: Some(SweepProgress::default()),
-                ..first
-            });
+            let mut result = RunResult { undecided: state.undecided, ..first };
+            result.in_campaign.sweep = Some(SweepProgress::default());
+            return Ok(result);
         }
         let swept = self.try_all(&directory, &mut state);
         self.end(swept, None, state)
@@ -307,7 +305,8 @@ impl Sweeper<'_> {
             // No report has the gaps of such a sweep, but waivers may let it pass a gate.
             let mut covered = Verdict::of(Vec::new());
             self.add_coverage(&mut covered, state);
-            result.not_covered = RunResult::of_verdict(self.config, &covered).not_covered;
+            result.scope.not_covered =
+                RunResult::of_verdict(self.config, &covered).scope.not_covered;
             if let Some((kind, _)) = self.why_undecided(state) {
                 result.add_undecided(SWEEP, kind, &reason);
             }
@@ -315,7 +314,9 @@ impl Sweeper<'_> {
         if let Err(error) = result.directory().and_then(|run| run.make_latest()) {
             self.caller.warn(format!("{error:#}"));
         }
-        Ok(RunResult { sweep: Some(state.swept()), shown_in: state.shown_in(), ..result })
+        result.in_campaign.sweep = Some(state.swept());
+        result.in_campaign.shown_in = state.shown_in();
+        Ok(result)
     }
 
     /// Returns whether a run has a violation that ends the sweep.
@@ -386,7 +387,7 @@ impl Sweeper<'_> {
             let has_ended = results.last().is_some_and(|last| self.is_final(last));
             for (batch, result) in batches.iter().zip(results) {
                 // An error must not hide a violation that has been announced.
-                if has_ended && result.error.is_some() && !result.is(Validity::Invalid) {
+                if has_ended && result.failure.error.is_some() && !result.is(Validity::Invalid) {
                     continue;
                 }
                 // An interrupted batch may have ended before it was judged.

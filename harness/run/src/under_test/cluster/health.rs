@@ -318,7 +318,7 @@ impl Cluster {
             );
             (0..self.addresses.len())
                 .for_each(|node| watcher.track(&self.processes, node, self.tracker(node)));
-            self.leads().begin_recording(watcher.role_recorder());
+            self.leads().begin_recording(watcher.leader_recorder());
             watcher
         }))
     }

@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use super::commands::HealthCheck;
 use super::{CHECK_TIMEOUT, Readiness};
 use crate::under_test::roles::Sample;
-use crate::under_test::watcher::{MAX_STATUS_AGE, RoleRecorder};
+use crate::under_test::watcher::{LeaderRecorder, MAX_STATUS_AGE};
 
 /// How often the nodes are asked while they are watched. A longer time starts fewer processes, but
 /// notices a new leader later.
@@ -68,7 +68,7 @@ pub(super) struct Leads {
     /// How long `leads` took when it last succeeded.
     usual: Mutex<Option<Duration>>,
     /// Gets each answer, once the cluster is observed.
-    recorder: OnceLock<RoleRecorder>,
+    recorder: OnceLock<LeaderRecorder>,
 }
 
 impl Leads {
@@ -83,7 +83,7 @@ impl Leads {
     }
 
     /// Passes all further answers to `recorder`, and asks for the first ones.
-    pub fn begin_recording(self: &Arc<Self>, recorder: RoleRecorder) {
+    pub fn begin_recording(self: &Arc<Self>, recorder: LeaderRecorder) {
         self.recorder.get_or_init(|| recorder);
         self.candidates.keys().for_each(|node| self.begin_asking(*node, None));
     }

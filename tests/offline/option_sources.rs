@@ -1,11 +1,13 @@
+//! Each option comes from the first source that sets it, and takes effect or is refused.
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use clap::{Args as _, FromArgMatches as _};
 use labrys_catalog::embedded::DESCRIPTION;
-
-use super::*;
-use crate::resolve::resolve;
+use labrys_config::{ConfigError, TestConfig, TestOptions};
+use labrys_run::resolve::{chosen, resolve};
+use labrys_seed::Seed;
 
 /// A system that accepts every sample.
 const SYSTEM: &str = "port = 1\nstart = ['labrys-store']\nclient = ['client']\n\

@@ -9,7 +9,7 @@ use labrys_history::{Completion, History, MonotonicClock, Operation};
 use labrys_workloads::generator::GeneratorExt;
 use labrys_workloads::{Op, Outcome, WorkloadOptions};
 
-use super::{StepResult, Trial, UNTESTED, WARM_UP_TIMEOUT, fails, limited, works};
+use super::{Checkup, StepResult, UNTESTED, WARM_UP_TIMEOUT, fails, limited, works};
 use crate::interpreter::{Components, Interpreter, InterpreterConfig, MemorySink, NoNemesis, Stop};
 use crate::workload::{Generators, Source, after, ensure_healthy};
 
@@ -18,7 +18,7 @@ use crate::workload::{Generators, Source, after, ensure_healthy};
 const OPERATIONS: u64 = 200;
 const TIME_LIMIT_MS: u64 = 5_000;
 
-impl Trial<'_> {
+impl Checkup<'_> {
     /// Runs the workload's set-up and its first operations, with clients on all nodes. The step
     /// passes if each function of the workload (such as `read` or `write`) succeeds at least once.
     pub(super) async fn run_workload(&mut self) -> StepResult {

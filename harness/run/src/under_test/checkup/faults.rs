@@ -9,7 +9,7 @@ use labrys_history::Value;
 use labrys_workloads::{Op, Outcome};
 use tokio::task::block_in_place;
 
-use super::{StepResult, TIMEOUT, Trial, fails, limited, read, works, write};
+use super::{Checkup, StepResult, TIMEOUT, fails, limited, read, works, write};
 use crate::swarm::tables::FAILOVER_TIME;
 use crate::under_test::wait_until_recovered;
 
@@ -35,7 +35,7 @@ const KEPT: i64 = 8;
 const NOT_READ_BACK: &str =
     "only registers are read back, so a run must show whether the data survives";
 
-impl Trial<'_> {
+impl Checkup<'_> {
     pub(super) async fn kill_a_node(&mut self) -> StepResult {
         let names = self.cluster.node_names();
         // Roles start in different ways, so restart the last node of each.

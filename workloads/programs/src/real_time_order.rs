@@ -50,7 +50,7 @@ struct Slot {
 }
 
 #[derive(Default)]
-pub(crate) struct Schedule {
+pub(crate) struct RealTimeOrder {
     /// By rank.
     slots: Vec<Slot>,
     /// For each level, one more than the highest rank that is invoked by then.
@@ -62,9 +62,9 @@ pub(crate) struct Schedule {
     strays: Vec<Slot>,
 }
 
-impl Schedule {
+impl RealTimeOrder {
     /// `spans` must be in order of invocation. O(n log n).
-    pub fn new(spans: &[Span]) -> Schedule {
+    pub fn new(spans: &[Span]) -> RealTimeOrder {
         let before = |ends: &[u64], at: u64| ends.partition_point(|&end| end < at) as u32;
         let ends_of = |spans: &[Span]| {
             let mut ends: Vec<u64> = spans.iter().filter_map(|span| span.completed_at).collect();
@@ -91,7 +91,7 @@ impl Schedule {
         for level in 1..reach.len() {
             reach[level] = reach[level].max(reach[level - 1]);
         }
-        Schedule { slots, reach, ranks, strays: strays.iter().map(slot).collect() }
+        RealTimeOrder { slots, reach, ranks, strays: strays.iter().map(slot).collect() }
     }
 
     pub fn call(&self, rank: u32) -> u32 {
@@ -180,7 +180,7 @@ mod tests {
                     completed_at: Some(invoked_at + rng.random_range(0..longest)),
                 });
             }
-            let schedule = Schedule::new(&spans);
+            let schedule = RealTimeOrder::new(&spans);
             let mut place = Place::default();
             while let Some(first_end) = spans.iter().filter_map(|span| span.completed_at).min() {
                 let expected =

@@ -1,4 +1,4 @@
-//! The merged sweep, which can only refute.
+//! The merged search, which can only refute.
 //!
 //! A real configuration is a state with the set D of the open operations that are linearized. The
 //! sweep goes through the levels with one *merged* configuration for each state, which has two sets
@@ -9,10 +9,10 @@
 //! **Invariant.** For each real configuration (s, D) at the current level, s is kept, and
 //! `must` ⊆ D ⊆ `may`.
 //!
-//! - *A step* applies some x that is not in D, and so not in `must`. The sweep takes that step too,
+//! - *A step* applies some x that is not in D, and so not in `must`. The merged search takes that step too,
 //!   with x added to both sets. Merging into the next state only widens `may` and narrows `must`.
 //! - *A completion* of x keeps the real configurations with x in D. Their states have x in `may`,
-//!   and only other states are dropped. Each of them applied x in a step that the sweep took, so D
+//!   and only other states are dropped. Each of them applied x in a step that the merged search took, so D
 //!   contains what `must` held after *every* such step (`needs`), and that is added to `must`.
 //!
 //! So if no state is left, no order gets past this completion. This assumes nothing about the
@@ -29,7 +29,7 @@ use crate::problem::Problem;
 use crate::search::{Found, Taken};
 use crate::timeline::{OpId, Timeline};
 
-/// With more states at one level than this, they multiply, and the sweep gives up.
+/// With more states at one level than this, they multiply, and the merged search gives up.
 const STATES_LIMIT: usize = 1 << 16;
 /// The number of states whose steps are asked for together.
 const STATES_PER_ROUND: usize = 64;
@@ -77,7 +77,7 @@ impl Merged {
     }
 }
 
-pub(crate) struct Sweep<'p> {
+pub(crate) struct MergedSearch<'p> {
     oracle: Oracle<'p>,
     timeline: Timeline,
     /// The bit of each operation in a [`Set`].
@@ -93,7 +93,7 @@ pub(crate) struct Sweep<'p> {
     needs: Vec<Option<Set>>,
 }
 
-impl<'p> Sweep<'p> {
+impl<'p> MergedSearch<'p> {
     pub fn new(model: &'p dyn Machine, problem: &'p Problem, meter: &'p Meter<'p>) -> Self {
         let timeline = Timeline::whole(problem);
         let mut width = problem.slots;
@@ -106,7 +106,7 @@ impl<'p> Sweep<'p> {
         });
         let bits = bits.collect();
         let empty = Set(vec![0; width.div_ceil(64)].into());
-        let mut sweep = Sweep {
+        let mut sweep = MergedSearch {
             oracle: Oracle::new(model, problem, meter),
             timeline,
             bits,
@@ -216,7 +216,7 @@ impl<'p> Sweep<'p> {
     }
 }
 
-impl Rival for Sweep<'_> {
+impl Rival for MergedSearch<'_> {
     fn run(&mut self, until: u64) -> Result<Option<Found>, Exhausted> {
         while self.work() < until && !self.merged.is_empty() {
             if self.level as usize == self.timeline.completes.len()

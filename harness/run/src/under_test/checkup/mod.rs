@@ -1,4 +1,4 @@
-//! [`Trial`]: `labrys system check`, which tests a description and its clients step by step.
+//! [`Checkup`]: `labrys system check`, which tests a description and its clients step by step.
 //!
 //! The steps do what a test does: start the nodes, run operations, lose replies, kill a node,
 //! partition one. A mistake then shows up as a named step rather than a confusing verdict.
@@ -38,8 +38,8 @@ pub enum StepStatus {
     Fails(String),
 }
 
-/// A trial of a system on fresh nodes.
-pub struct Trial<'a> {
+/// A checkup of a system on fresh nodes.
+pub struct Checkup<'a> {
     cluster: &'a Cluster,
     faults: &'a FaultDriver,
     within: Duration,
@@ -69,18 +69,18 @@ fn fails(what: impl Into<String>) -> StepResult {
     Ok(StepStatus::Fails(what.into()))
 }
 
-impl<'a> Trial<'a> {
-    /// Creates a trial of a cluster that has not been started. `within` limits startup and each
+impl<'a> Checkup<'a> {
+    /// Creates a checkup of a cluster that has not been started. `within` limits startup and each
     /// recovery.
     pub fn new(
         cluster: &'a Cluster,
         faults: &'a FaultDriver,
         workload: &'a Source,
         within: Duration,
-    ) -> Trial<'a> {
+    ) -> Checkup<'a> {
         let is_register =
             matches!(workload, Source::BuiltIn(entry) if entry.clients() == register::NAME);
-        Trial {
+        Checkup {
             cluster,
             faults,
             within,
