@@ -30,7 +30,7 @@ use smallvec::SmallVec;
 
 use crate::checker::{is_cancelled, out_of_budget};
 use crate::process::{Failure, Include, Program};
-use crate::schedule::Span;
+use crate::real_time_order::Span;
 use crate::transitions::{Source, Transitions};
 use crate::wire::{self, BATCH, OperationsResponse};
 use crate::worker::{Stop, Worker, is_past};
