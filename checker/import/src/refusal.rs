@@ -173,6 +173,10 @@ impl Repair {
         input: &Input,
         spec: &CheckSpec,
     ) -> Option<Vec<Remedy>> {
+        // A model's field, such as a version of 0 or 1, only looks like a flag.
+        if matches!(meaning, Meaning::Outcome) && readers_of(field).next().is_some() {
+            return None;
+        }
         let ignoring = Remedy::IgnoreField(field.clone());
         let mut remedies = vec![Remedy::Field(field.clone(), standard)];
         remedies.extend(self.remedies.iter().filter(|other| **other != ignoring).cloned());
