@@ -63,6 +63,12 @@ impl Finished {
         self
     }
 
+    /// An attempt for [`search_seeds`]: the run is invalid. Panics if it has no verdict.
+    pub fn if_invalid(self) -> Result<Finished, Finished> {
+        assert!(matches!(self.code, Some(0 | INVALID | UNKNOWN)), "{}", self.printed());
+        if self.code == Some(INVALID) { Ok(self) } else { Err(self) }
+    }
+
     /// Returns standard output followed by standard error.
     pub fn printed(&self) -> String {
         format!("{}{}", self.stdout, self.stderr)
@@ -287,6 +293,27 @@ pub fn eventually<T, E: Debug>(
             Err(_) => std::thread::sleep(Duration::from_millis(5)),
         }
     }
+}
+
+/// Calls `attempt` with the seeds from 1 on, and returns its first success. Panics after `count`
+/// failures.
+///
+/// A seed's simulated run changes with the build, so no test may expect of one seed what only some
+/// seeds show. If the first violation is all that a test needs, `--test-count N --jobs 1` does the
+/// same.
+pub fn search_seeds<T, E: Debug>(
+    count: u64,
+    what: &str,
+    mut attempt: impl FnMut(u64) -> Result<T, E>,
+) -> T {
+    let mut last_miss = None;
+    for seed in 1..=count {
+        match attempt(seed) {
+            Ok(found) => return found,
+            Err(miss) => last_miss = Some(miss),
+        }
+    }
+    panic!("not with any of {count} seeds: {what}: {last_miss:?}")
 }
 
 /// A condition for [`eventually`]: `left` is empty.

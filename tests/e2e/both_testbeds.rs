@@ -7,7 +7,9 @@ use std::process::Command;
 
 use labrys_prerequisites::requires;
 
-use crate::common::{INVALID, IS_FULL_SIZE, UNKNOWN, finish, lock_machine, root, run};
+use crate::common::{
+    INVALID, IS_FULL_SIZE, UNKNOWN, finish, lock_machine, root, run, search_seeds,
+};
 
 pub const DESCRIPTION: &str = r#"
 summary = "see small_systems.c"
@@ -32,9 +34,8 @@ struct Row {
     code: i32,
     correct: &'static str,
     faults: &'static str,
-    /// The bug must be found with one of these seeds. The control must pass with the first, and at
-    /// night with all.
-    seeds: u32,
+    /// The number of seeds with which the control must pass at night. By day it is one.
+    seeds: u64,
 }
 
 const ROWS: [Row; 4] = [
@@ -62,7 +63,7 @@ fn expect_the_verdicts_of_the_table(subcommand: &str) {
     for Row { buggy, code, correct, faults, seeds } in ROWS {
         fs::write(home.join("campaign.toml"), faults).unwrap();
         let load = "--time-limit 2s --rate 300 --concurrency 8 --key-count 1 --recovery-timeout 5s";
-        let with = |variant: &str, seed: u32| {
+        let with = |variant: &str, seed: u64| {
             run(
                 home,
                 &format!(
@@ -71,10 +72,10 @@ fn expect_the_verdicts_of_the_table(subcommand: &str) {
                 ),
             )
         };
-        assert!(
-            (1..=seeds).any(|seed| with(buggy, seed).code == Some(code)),
-            "{buggy} passes with {faults}"
-        );
+        search_seeds(20, &format!("{buggy} fails with {faults}"), |seed| {
+            let finished = with(buggy, seed);
+            if finished.code == Some(code) { Ok(()) } else { Err(finished) }
+        });
         let controls = if IS_FULL_SIZE { seeds } else { 1 };
         for seed in 1..=controls {
             with(correct, seed).expect_code(0);

@@ -6,7 +6,7 @@ use labrys_prerequisites::requires;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::common::{INVALID, UNKNOWN, names_in, run};
+use crate::common::{INVALID, UNKNOWN, names_in, run, search_seeds};
 
 const SYSTEM: &str = "
 port = 8080
@@ -62,12 +62,15 @@ fn a_violation_is_labelled_only_if_it_needs_its_clock_step() {
         { at-ms = 1200, duration-ms = 300, kind = 'kill', target = 'all' },
     ]";
     fs::write(store.path().join("faults.toml"), faults).unwrap();
-    for (bug, labels) in
-        [("none", &[][..]), ("keeps-partial-write", &[false]), ("orders-by-clock", &[true])]
-    {
-        let options = "--test-count 1 --time-limit 3s --faults faults.toml --concurrency 6 \
-            --key-count 6 --ops-per-key 200";
-        let found = violations(&store, &format!("{options} --option bug={bug}"));
+    for (bug, seeds, labels) in [
+        ("none", 1, &[][..]),
+        ("keeps-partial-write", 20, &[false]),
+        ("orders-by-clock", 20, &[true]),
+    ] {
+        let options = "--time-limit 3s --faults faults.toml --concurrency 6 --key-count 6 \
+            --ops-per-key 200";
+        let found =
+            violations(&store, &format!("{options} --test-count {seeds} --option bug={bug}"));
         assert_eq!(
             found
                 .iter()
@@ -97,7 +100,7 @@ fn a_known_crash_hides_no_loss_and_each_is_reported_and_repeated_once() {
             .unwrap();
     }
     let line = "sim --system . --jobs 1 --test-count 2 --keep-going --time-limit 1s --rate 50 \
-                --seed 3 --nemesis trial-kill:all";
+                --ops-per-key 6 --seed 3 --nemesis trial-kill:all";
     let stdout = run(store.path(), line).expect_code(INVALID).stdout;
     let ending: Vec<_> = stdout
         .lines()
@@ -162,30 +165,36 @@ labrys.client(execute)";
 #[test]
 fn a_trial_reads_the_old_keys_after_its_restart() {
     let store = store(ONE_NODE);
-    let line = "sim --system . --seed 2 --ops-per-key 10 --nemesis \
-                trial-disk-full:all --json";
-    let found =
-        run(store.path(), &format!("{line} --time-limit 1m --option bug=ignores-failed-write"))
-            .expect_code(INVALID);
-    assert!(found.json()["detected_after_s"].as_f64().unwrap() < 3.0, "{}", found.json());
-    run(store.path(), line).expect_code(0);
+    let line = "sim --system . --ops-per-key 10 --nemesis trial-disk-full:all --json";
+    // Only a few seeds, because the workload itself now and then reads a lost write in time.
+    let seed = search_seeds(3, "the first trial finds the loss", |seed| {
+        let buggy =
+            format!("{line} --seed {seed} --time-limit 1m --option bug=ignores-failed-write");
+        let found = run(store.path(), &buggy).expect_code(INVALID).json();
+        if found["detected_after_s"].as_f64().unwrap() < 3.0 { Ok(seed) } else { Err(found) }
+    });
+    run(store.path(), &format!("{line} --seed {seed} --time-limit 3s")).expect_code(0);
 }
 
 #[requires("python3")]
 #[test]
 fn a_trial_at_a_sync_that_spans_pages_finds_an_ignored_error_and_a_series_counts_its_trials() {
     let store = store(ONE_NODE);
-    let line = "sim --system . --seed 2 --test-count 1 --time-limit 15s --rate 100 --nemesis \
-                trial-disk-point-error,trial-power-cut:all --require-effect none";
-    let found = run(store.path(), &format!("{line} --option bug=ignores-failed-sync"));
-    let summary = found.expect_code(INVALID).printed();
+    let line = "sim --system . --test-count 1 --rate 100 --require-effect none \
+                --nemesis trial-disk-point-error,trial-power-cut:all";
     // The error comes just before the cut. If an operation succeeded in between, the summary has
     // the error as the last of the earlier faults.
     let error = r"\(error at spanning-sync data/log\)";
     let sequence =
         format!(r"{error}, power-cut n1|\): power-cut n1.*\n.*Earlier.*{error} at \S+ s\.");
-    assert!(regex::Regex::new(&sequence).unwrap().is_match(&summary), "{summary}");
-    run(store.path(), &line.replace("15s", "6s"))
+    let sequence = regex::Regex::new(&sequence).unwrap();
+    let seed = search_seeds(20, "the cut after the error finds the loss", |seed| {
+        let buggy =
+            format!("{line} --seed {seed} --time-limit 15s --option bug=ignores-failed-sync");
+        let found = run(store.path(), &buggy).if_invalid()?;
+        if sequence.is_match(&found.printed()) { Ok(seed) } else { Err(found) }
+    });
+    run(store.path(), &format!("{line} --seed {seed}"))
         .expect_code(0)
         .expect_words(&["trials ", " made"]);
 }

@@ -142,12 +142,16 @@ fn the_tutorial_works_as_written() {
     for excerpt in blocks(&page, "python") {
         assert!(page.matches(excerpt).count() > 1, "not in server.py:\n{excerpt}");
     }
-    execute(&page, home.path()).expect_words(&[
+    let finished = execute(&page, home.path()).expect_words(&[
         "Stale read on key ",
         "partition n1 | n2 n3",
         "replayed: identical to the recorded run",
-        "Stale empty read on key ",
     ]);
+    // The seed decides which kind of operation first meets the restarted primary.
+    let (_, second_bug) = finished.stdout.split_once("--nemesis kill:leader").unwrap();
+    let anomalies = ["Stale empty read on key ", "Spurious compare-and-set failure"];
+    assert!(anomalies.iter().any(|anomaly| second_bug.contains(anomaly)), "{second_bug}");
+    assert!(second_bug.contains("kill n1"), "{second_bug}");
     let junit = fs::read_to_string(home.path().join("labrys-tutorial/labrys.xml")).unwrap();
     assert!(junit.contains("partitions") && !junit.contains("<failure"), "{junit}");
 }

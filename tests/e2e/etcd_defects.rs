@@ -4,7 +4,7 @@ use std::fs;
 
 use labrys_prerequisites::requires;
 
-use crate::common::{Finished, INVALID, USAGE, root, run};
+use crate::common::{Finished, INVALID, USAGE, root, run, search_seeds};
 use crate::services::project;
 
 const CLIENTS: &str = "client = { etcd = {} }\n\
@@ -109,7 +109,8 @@ fn a_defect_reaches_a_store_that_a_script_starts() {
     let wrapped = format!("start = ['sh', '-c', 'exec {store} \"$@\"', 'store',");
     let system = system.replace(r#"start = ["labrys-store","#, &wrapped);
     let directory = project(&[("system.toml", &system)]);
-    let options = "--swarm false --nemesis none --key-count 1 --rate 500 --time-limit 5s";
+    let options = "--swarm false --nemesis none --key-count 1 --rate 500 --time-limit 2s \
+        --test-count 50 --jobs 1";
     run(directory.path(), &format!("sim --system . --defect cas-evaluated-at-propose {options}"))
         .expect_code(INVALID);
 }
@@ -121,12 +122,14 @@ fn a_defect_reaches_only_the_role_that_is_the_store() {
         roles.app.start = ['sleep', '999']";
     let directory = project(&[("system.toml", system)]);
     let test = |options: &str| {
-        // The defect needs a race, which a single second can lack.
-        let line =
-            "sim --system . --seed 1 --swarm false --nemesis none --time-limit 10s --key-count 1";
+        let line = "sim --system . --swarm false --nemesis none --time-limit 2s --key-count 1";
         run(directory.path(), &format!("{line} --rate 500 --concurrency 9 {options}"))
     };
-    test("").expect_code(0);
-    test("--defect cas-evaluated-at-propose").expect_code(INVALID).expect_words(&["cas"]);
+    let (seed, found) = search_seeds(50, "two compare-and-sets race", |seed| {
+        let found = test(&format!("--seed {seed} --defect cas-evaluated-at-propose")).if_invalid();
+        found.map(|found| (seed, found))
+    });
+    found.expect_words(&["cas"]);
+    test(&format!("--seed {seed}")).expect_code(0);
     test("--defect no-request-deduplication").expect_code(USAGE).expect_words(&["needs sessions"]);
 }

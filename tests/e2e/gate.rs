@@ -137,8 +137,8 @@ fn merged_shards_equal_the_whole_and_a_missing_one_is_named() {
 #[test]
 fn a_broken_environment_stops_the_campaign_with_255() {
     let directory = tempfile::tempdir().unwrap();
-    fs::write(directory.path().join("gate.toml"), "budget = '10m'\n[campaigns.real]\nnodes = 1")
-        .unwrap();
+    let file = "budget = '10m'\n[campaigns.real]\nswarm = false\nnodes = 1";
+    fs::write(directory.path().join("gate.toml"), file).unwrap();
     let mut gate = labrys(directory.path(), "gate gate.toml --json");
     gate.env("LABRYS_STORE_BINARY", "/nowhere/labrys-store");
     let summary = &finish(&mut gate).expect_code(ENVIRONMENT).json()["summary"];

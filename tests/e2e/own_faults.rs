@@ -8,7 +8,7 @@ use labrys_prerequisites::requires;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::common::{Finished, INVALID, UNKNOWN, USAGE, root, run};
+use crate::common::{Finished, INVALID, UNKNOWN, USAGE, root, run, search_seeds};
 use crate::docs::file_of;
 use crate::services::project;
 use crate::ssh::{Machines, TEST};
@@ -42,10 +42,15 @@ fn etcd() -> TempDir {
 fn the_simulator_replays_the_replacement_of_a_member() {
     let project = etcd();
     let project = project.path();
-    run(project, "sim replace.toml --seed 2 --time-limit 10s --rate 10")
-        .expect_code(0)
-        .expect_words(&["replace-member", "partition"]);
-    assert!(count(project, "apply restart-empty") > 0, "{:?}", steps(project));
+    let replaced = search_seeds(10, "a member is replaced", |seed| {
+        let sim = format!("sim replace.toml --seed {seed} --time-limit 10s --rate 10");
+        // A partition can make the fault give up in each of its few turns.
+        let finished = run(project, &sim);
+        assert_ne!(finished.code, Some(INVALID), "{}", finished.printed());
+        let counts = ["apply restart-empty", "apply partition"].map(|step| count(project, step));
+        if counts.contains(&0) { Err(finished) } else { Ok(finished) }
+    });
+    replaced.expect_code(0).expect_words(&["replace-member", "partition"]);
     run(project, "sim labrys-runs/latest/test.toml")
         .expect_words(&["identical to the recorded run"]);
 }
@@ -110,7 +115,8 @@ fn a_dependency_is_stopped_in_default_runs_and_only_allowed_exits_are_no_crashes
     assert!(count(project, "undo storage-outage") > 0, "{:?}", steps(project));
     // The control.
     fs::write(project.join("outage.py"), outage.replace("node.may_exit()", "pass")).unwrap();
-    run(project, &format!("{sim} --nemesis storage-outage")).expect_code(INVALID);
+    run(project, &format!("{sim} --nemesis storage-outage --test-count 10 --jobs 1"))
+        .expect_code(INVALID);
 }
 
 /// Asserts that a run with partitions and the own fault `name` fails and replays, that it shrinks
@@ -121,11 +127,12 @@ fn expect_shrinks_to(name: &str, project: &Path, arguments: &str) {
         println!("$ labrys {arguments}\n{}", finished.stderr);
         finished
     };
-    let failed = labrys(&format!("sim {arguments} --json")).expect_code(INVALID);
+    let failed = search_seeds(20, "a violation after both kinds of fault", |seed| {
+        let failed = labrys(&format!("sim {arguments} --seed {seed} --json")).if_invalid()?;
+        let counts = [name, "partition"].map(|kind| count(project, &format!("apply {kind}")));
+        if counts.contains(&0) { Err(failed) } else { Ok(failed) }
+    });
     let failed = failed.expect_words(&["the second run was identical"]).run_directory();
-    for kind in [name, "partition"] {
-        assert!(count(project, &format!("apply {kind}")) > 0, "{:?}", steps(project));
-    }
     let failed = failed.display();
     let shrunk = labrys(&format!("shrink {failed} --budget 2h --runs 4 --repeat 1 --json"))
         .expect_code(0)
@@ -153,8 +160,7 @@ fn a_failure_shrinks_to_the_replacement_of_a_member() {
         .replace("--log-level=warn", "--log-level=info")
         .replace("violations = [", r"violations = ['term: 0\] received', ");
     fs::write(project.path().join("system.toml"), description).unwrap();
-    let arguments =
-        "replace.toml --system . --seed 2 --rate 10 --concurrency 3 --workload register";
+    let arguments = "replace.toml --system . --rate 10 --concurrency 3 --workload register";
     expect_shrinks_to("replace-member", project.path(), arguments);
 }
 
@@ -171,8 +177,8 @@ fn a_failure_shrinks_to_the_outage_of_the_storage() {
         ("front.py", &FRONT.replace("os._exit(1)", pretend)),
         ("outage.py", &example("outage.py")),
     ]);
-    let arguments = "--system . --seed 1 --time-limit 6s --fail-fast=false --nemesis \
-                     storage-outage,partition";
+    let arguments =
+        "--system . --time-limit 6s --fail-fast=false --nemesis storage-outage,partition";
     expect_shrinks_to("storage-outage", project.path(), arguments);
 }
 
@@ -227,16 +233,19 @@ faults = [{ at-ms = 500, duration-ms = 1500, kind = "remove-two" }]"#;
 fn an_own_fault_finds_a_defect_of_membership() {
     let project = project(&[("faults.py", REMOVE_TWO), ("removals.toml", REMOVALS)]);
     let project = project.path();
-    run(project, "sim removals.toml --seed 1").expect_code(0);
-    run(project, "sim removals.toml --seed 1 --defect membership-two-at-once").expect_code(INVALID);
+    let seed = search_seeds(20, "the defect is found", |seed| {
+        let sim = format!("sim removals.toml --seed {seed} --defect membership-two-at-once");
+        run(project, &sim).if_invalid().map(|_| seed)
+    });
+    run(project, &format!("sim removals.toml --seed {seed}")).expect_code(0);
 }
 
 #[requires("python3")]
 #[test]
 #[ignore = "slow: finds a cause in about fifty simulated runs"]
 fn shrinking_keeps_the_turn_of_an_own_fault_that_the_violation_needs() {
-    let body = "n1.wipe()";
-    let (project, finished) = with_body(body, "");
+    // Keys are soon replaced, so no later write hides the loss from the final reads.
+    let (project, finished) = with_body("n1.wipe()", "ops-per-key = 4");
     finished.expect_code(INVALID);
     run(project.path(), "shrink labrys-runs/latest").expect_code(0);
     let kept = fs::read_to_string(project.path().join("labrys-runs/latest/shrunk.toml")).unwrap();

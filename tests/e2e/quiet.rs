@@ -8,7 +8,10 @@ use labrys_prerequisites::requires;
 use crate::common::{Finished, INVALID, UNKNOWN, eventually, labrys, run, verdict};
 use crate::services::project;
 
-const STORE: &str = "sim --swarm false --nodes 3 --time-limit 3s --rate 100 --seed 1";
+const STORE: &str = "sim --swarm false --nodes 3 --time-limit 1s --rate 100 --seed 1";
+/// It always drops a heartbeat, and the follower never learns of a write.
+const PARTITION: &str = "faults = [{ at-ms = 0, duration-ms = 900, kind = 'partition', \
+    shape = { apart = 'one of followers' } }]";
 const SLEEPERS: &str = "[roles.app]\ncount = 3\nstart = ['sleep', '99999']";
 
 /// Returns the output without what depends on the machine or the build: progress, numbers, and the
@@ -37,13 +40,13 @@ fn shape(finished: &Finished) -> String {
 
 #[test]
 fn a_pass_an_unknown_and_a_series_take_a_few_lines() {
-    let directory = project(&[]);
+    let directory = project(&[("cut.toml", PARTITION)]);
     let store = |options| run(directory.path(), &format!("{STORE} {options}"));
-    insta::assert_snapshot!("pass", shape(&store("--nemesis partition=500ms").expect_code(0)));
-    let series = store("--nemesis partition=500ms --test-count 2 --jobs 1").expect_code(0);
+    insta::assert_snapshot!("pass", shape(&store("cut.toml").expect_code(0)));
+    let series = store("cut.toml --test-count 2 --jobs 1").expect_code(0);
     insta::assert_snapshot!("series", shape(&series));
     fs::write(directory.path().join("system.toml"), "start = ['sleep', '99999']").unwrap();
-    let unknown = store("--system . --name a --workload none --nemesis partition=500ms");
+    let unknown = store("--system . --name a --workload none --nemesis partition=100ms");
     insta::assert_snapshot!("unknown", shape(&unknown.expect_code(UNKNOWN)));
 }
 
@@ -57,9 +60,11 @@ fn a_pass_names_what_the_simulator_has_faked() {
 
 #[test]
 fn a_violation_says_its_sentence_once() {
-    let directory = project(&[]);
-    let options = "--nemesis partition=500ms --defect follower-read --test-count 3 --jobs 1";
-    let found = run(directory.path(), &format!("{STORE} {options}")).expect_code(INVALID);
+    // The run stops at its violation, so only an unlucky seed pays for the length.
+    let directory = project(&[("cut.toml", &PARTITION.replace("900", "20000"))]);
+    let store = STORE.replace("1s", "20s");
+    let options = "cut.toml --defect follower-read --test-count 3 --jobs 1";
+    let found = run(directory.path(), &format!("{store} {options}")).expect_code(INVALID);
     assert!(found.printed().lines().count() <= 25, "{}", found.printed());
     let sentence = found.stdout.lines().skip_while(|line| !line.contains("INVALID")).nth(1);
     assert_eq!(found.printed().matches(&sentence.unwrap().trim()[..30]).count(), 1);
@@ -99,20 +104,18 @@ fn a_gate_replaces_runs_whose_faults_missed_and_all_outputs_count_alike() {
 
 #[test]
 fn a_system_that_does_not_recover_in_one_run_fails_its_gate() {
-    // The simulator's random numbers follow from the seed.
-    let node =
-        "cd $1; [ -e began ] || { [ $(od -An -N1 -tu1 /dev/urandom) -lt 32 ] && touch doomed; }
-        [ -e began -a -e doomed ] && rm -f up || touch up began; exec sleep 99999";
-    let system = "start = ['sh', '{system}/node.sh', '{directory}']\n\
+    let node = "cd $1; [ -e began -a $2 = 1000011 ] && rm -f up || touch up began
+        exec sleep 99999";
+    let system = "start = ['sh', '{system}/node.sh', '{directory}', '{seed}']\n\
                   ready = ['test', '-e', '{directory}/up']";
-    let gate = "test-count = 20\nreal-every = 0\n[campaigns.a]\nsystem = '.'\ntestbed = 'sim'\n\
-                workload = 'none'\nnodes = 1\nnemesis = ['kill']\ntime-limit = '3s'\n\
-                recovery-timeout = '2s'";
+    let gate = "test-count = 12\nreal-every = 0\n[campaigns.a]\nsystem = '.'\ntestbed = 'sim'\n\
+                workload = 'none'\nnodes = 1\ntime-limit = '1s'\nrecovery-timeout = '2s'\n\
+                faults = [{ at-ms = 500, duration-ms = 200, kind = 'kill', target = 'n1' }]";
     let directory = project(&[("system.toml", system), ("node.sh", node), ("gate.toml", gate)]);
     let failed = run(directory.path(), "gate gate.toml --seed 1 --json").expect_code(UNKNOWN);
     let counts = &failed.json()["summary"]["campaigns"]["a"];
     assert_eq!(counts["unknown_kind"], "not-recovered");
-    assert!(counts["valid"].as_u64() > Some(10), "{counts}");
+    assert_eq!(counts["valid"], 11, "{counts}");
 }
 
 #[requires("python3")]

@@ -17,7 +17,7 @@ fn compile(directory: &Path, options: &str) {
 /// Expects `./test` to fail with some seed and to replay, and `./test fixed` to pass with the same
 /// seeds.
 fn expect_race(directory: &Path) {
-    let series = run(directory, "sim --seed 1 --test-count 60 --jobs 1 --json -- ./test");
+    let series = run(directory, "sim --seed 1 --test-count 300 --jobs 1 --json -- ./test");
     let runs = &series.expect_code(INVALID).json()["runs"];
     run(directory, "sim labrys-runs/latest/test.toml")
         .expect_code(INVALID)
@@ -224,7 +224,9 @@ fn some_seeds_reuse_an_inode_number_but_none_that_is_still_in_use() {
         let script =
             format!("cd /tmp; touch a; old=$(stat -c %i a); {steps}; [ $(stat -c %i b) != $old ]");
         std::fs::write(project.path().join("test.sh"), script).unwrap();
-        run(project.path(), "sim --test-count 6 -- sh test.sh").expect_code(code);
+        // Half of the seeds reuse numbers, and a series stops at its first violation.
+        let seeds = if code == INVALID { 30 } else { 6 };
+        run(project.path(), &format!("sim --test-count {seeds} -- sh test.sh")).expect_code(code);
     }
 }
 

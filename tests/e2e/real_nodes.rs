@@ -224,7 +224,7 @@ fn a_failure_after_a_refused_call_is_unknown_only_if_all_seeds_fail_and_real_nod
 
     let coin = "[ $(od -An -N1 -tu1 /dev/urandom) -lt 128 ]";
     fs::write(project.join("test.sh"), format!("{OPEN_TERMINAL} || {coin}")).unwrap();
-    run(project, "sim --seed 1 --test-count 6 -- sh test.sh").expect_code(INVALID);
+    run(project, "sim --test-count 30 --jobs 1 -- sh test.sh").expect_code(INVALID);
 }
 
 #[requires("/usr/bin/python3")]

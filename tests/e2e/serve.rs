@@ -10,13 +10,15 @@ use std::process::{Command, Stdio};
 use labrys_browser::Browser;
 use labrys_prerequisites::requires;
 
-use crate::common::{Finished, INVALID, Process, USAGE, finish, labrys, run};
+use crate::common::{Finished, INVALID, Process, USAGE, finish, labrys, run, search_seeds};
 
-/// Simulates a small cluster with a defect that its clients notice.
-fn simulate_invalid(directory: &Path, options: &str) -> Finished {
-    fs::write(directory.join("black-box.toml"), "checks = 'black-box'").unwrap();
-    let small = "--swarm false --nodes 3 --time-limit 3s --rate 100 --nemesis partition=1s";
-    run(directory, &format!("sim black-box.toml {small} --defect follower-read {options}"))
+/// Simulates a small cluster with a defect, which most seeds show as a stale read.
+fn simulate_defect(directory: &Path, options: &str) -> Finished {
+    let campaign = "checks = 'black-box'\nnodes = 3\nkey-count = 1\nrate = 100.0\n\
+        time-limit = '1s'\nfail-fast = false\nfaults = [{ at-ms = 200, duration-ms = 800, \
+        kind = 'partition', shape = { apart = 'one of followers' } }]";
+    fs::write(directory.join("cut.toml"), campaign).unwrap();
+    run(directory, &format!("sim cut.toml --defect follower-read {options}"))
 }
 
 /// Simulates a short valid run into `directory/labrys-runs`, and returns its directory.
@@ -49,9 +51,16 @@ fn a_series_writes_an_index_in_which_one_defect_is_one_group() {
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path();
     run(here, "report .").expect_one_clear_error(USAGE, &["has no runs"]);
-    simulate_invalid(here, "--test-count 2 --keep-going")
-        .expect_code(INVALID)
-        .expect_words(&["index   labrys-runs/index.html"]);
+    let series = search_seeds(20, "two stale reads in a row", |pair| {
+        let options = format!("--seed {} --test-count 2 --keep-going", 2 * pair);
+        let series = simulate_defect(here, &options);
+        if series.stdout.matches(": invalid: linearizable/stale-read").count() == 2 {
+            return Ok(series);
+        }
+        fs::remove_dir_all(here.join("labrys-runs")).unwrap();
+        Err(series)
+    });
+    series.expect_code(INVALID).expect_words(&["index   labrys-runs/index.html"]);
     simulate_valid(here);
     let report = run(here, "report labrys-runs").expect_code(INVALID);
     let start = "3 runs: 2 invalid, 1 valid\n    2 of 2  labrys-store with follower-read: \
@@ -151,9 +160,19 @@ fn a_browser_follows_a_run_to_its_report() {
     browser.open(&url);
     assert!(browser.text("h1").starts_with("0 runs"));
     simulate_valid(here);
+    let live = search_seeds(20, "a stale read", |seed| {
+        let finished = simulate_defect(here, &format!("--json --seed {seed}"));
+        let run = finished.run_directory();
+        if finished.stderr.lines().any(|line| line.starts_with("  Stale read"))
+            && !finished.stderr.contains("Stale empty read")
+        {
+            return Ok(run);
+        }
+        fs::remove_dir_all(run).unwrap();
+        Err(finished)
+    });
     // Imitate a run in progress by truncating the history of a finished run and appending the rest
     // later. This does not depend on timing.
-    let live = simulate_invalid(here, "--json --seed 1").expect_code(INVALID).run_directory();
     let history = fs::read_to_string(live.join("history.jsonl")).unwrap();
     let lines: Vec<&str> = history.split_inclusive('\n').collect();
     fs::remove_dir_all(live.join("report")).unwrap();

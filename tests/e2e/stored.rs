@@ -158,7 +158,8 @@ fn a_run_of_another_version_is_repeated_and_labrys_says_so() {
     let sample = earliest_project();
     let here = sample.path();
     let invalid = &runs(&here.join("labrys-runs/invalid"))[0];
-    finish(labrys(here, "sim").arg(invalid.join("test.toml")))
+    // The seed gives another run now. With short-lived keys, no later write hides its loss.
+    finish(labrys(here, "sim --ops-per-key 4").arg(invalid.join("test.toml")))
         .expect_code(INVALID)
         .expect_words(&["the version differs", "run format 1"]);
     // Its kinds of faults have had another prefix.

@@ -13,7 +13,7 @@ use labrys_recorded::result::RunResult;
 use labrys_run::runner::{Continuation, Experiment, Purpose, RunRequest};
 use tempfile::TempDir;
 
-use crate::common::{Finished, INVALID, USAGE, run};
+use crate::common::{Finished, INVALID, USAGE, run, search_seeds};
 
 /// Returns the history and the nodes' logs of a run.
 fn records(run: &Path) -> Vec<String> {
@@ -97,6 +97,7 @@ impl Example {
             .run_for(&request, Caller { story, ..Caller::new(&|message| eprintln!("{message:?}")) })
     }
 
+    /// Keys are soon replaced, so no later write hides a loss from the final reads.
     fn simulate(&self) -> Finished {
         run(self.0.path(), &format!("sim {EXAMPLE} --ops-per-key 10"))
     }
@@ -397,18 +398,18 @@ impl Planted {
         }
         let load =
             "--swarm false --unique-values true --key-count 1 --concurrency 2 --ops-per-key 20";
-        run(
-            home.path(),
-            &format!("sim --system ./db --seed 1 {load} --require-effect none {options}"),
-        )
+        run(home.path(), &format!("sim --system ./db {load} --require-effect none {options}"))
     }
 
     /// Expects that the faults `new` find the bug and pass the correct server, and that the faults
-    /// `old` miss it.
+    /// `old` miss it twice in a row. They too can hit it by chance, as when a thread stalls.
     fn expect_found(&self, new: &str, old: &str) {
         self.simulate(true, &format!("{new} --test-count 30")).expect_code(INVALID);
         self.simulate(false, &format!("{new} --test-count 2")).expect_code(0);
-        self.simulate(true, &format!("{old} --test-count 2")).expect_code(0);
+        search_seeds(3, "the old faults miss the bug", |pair| {
+            let series = self.simulate(true, &format!("{old} --seed {} --test-count 2", 2 * pair));
+            if series.code == Some(0) { Ok(()) } else { Err(series) }
+        });
     }
 }
 
@@ -491,7 +492,8 @@ fn digests_show_a_replica_that_no_client_reads() {
     // The last line of each key. The final phase's update of key 1 would repair the backup.
     const DIGEST: (&str, &str) =
         ("faults = ", "digest = ['sh', '-c', 'tac {data}/values | sort -s -u -k 1,1']\nfaults = ");
-    let options = "--rate 40 --nodes 2 --nemesis none --time-limit 2s --recovery-timeout 2s";
+    let options =
+        "--seed 1 --rate 40 --nodes 2 --nemesis none --time-limit 2s --recovery-timeout 2s";
     let planted = Planted { changes: &[(STORED, FORWARD)], described: &[CLIENT, DIGEST] };
     planted
         .simulate(true, options)
@@ -595,8 +597,9 @@ for line in lines:";
 #[test]
 #[requires("python3")]
 fn watching_changes_nothing_and_shows_how_calls_ended() {
+    // The kill is armed for two dozen operations, so that one of them is a write.
     let example = Example::new(
-        "{ at-ms = 100, duration-ms = 100, kind = 'io-point', target = 'n1', action = 'kill', \
+        "{ at-ms = 0, duration-ms = 400, kind = 'io-point', target = 'n1', action = 'kill', \
          point = 'sync data/values' }, { at-ms = 600, duration-ms = 600, kind = 'disk', target = \
          'n1', fault = { slow-sync-ms = 50 } }, { at-ms = 1300, duration-ms = 690, kind = 'disk', \
          target = 'n1', fault = 'writes-fail' }",

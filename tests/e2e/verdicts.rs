@@ -8,7 +8,7 @@ use std::process::Command;
 use labrys_prerequisites::requires;
 use serde_json::json;
 
-use crate::common::{Finished, INVALID, UNKNOWN, USAGE, binary, finish, root, run};
+use crate::common::{Finished, INVALID, UNKNOWN, USAGE, binary, finish, root, run, search_seeds};
 
 fn write(path: &Path, content: &str) {
     fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -170,14 +170,12 @@ fn check_gives_the_verdict_of_a_simulated_run_of_every_workload() {
 #[test]
 fn options_override_the_specification_of_a_run() {
     let directory = tempfile::tempdir().unwrap();
-    run(
-        directory.path(),
-        "sim --workload list-append --consistency snapshot-isolation --seed 1 --time-limit 500ms \
-         --nodes 1 --swarm false --nemesis none",
-    )
-    .expect_code(0);
-    run(directory.path(), "check labrys-runs/latest --consistency serializable")
-        .expect_code(INVALID);
+    let sim = "sim --workload list-append --consistency snapshot-isolation --time-limit 500ms \
+               --nodes 1 --swarm false --nemesis none";
+    search_seeds(20, "a history that is not serializable", |seed| {
+        run(directory.path(), &format!("{sim} --seed {seed}")).expect_code(0);
+        run(directory.path(), "check labrys-runs/latest --consistency serializable").if_invalid()
+    });
     fs::remove_file(directory.path().join("labrys-runs/latest/internal/check.json")).unwrap();
     run(directory.path(), "check labrys-runs/latest")
         .expect_one_clear_error(USAGE, &["check.json is missing"]);

@@ -11,10 +11,11 @@ use crate::{built, cargo, packages, succeed};
 
 const REAL: &str = "test --swarm false --nemesis partition,pause --nemesis-interval 2s \
     --time-limit 15s --rate 200";
-const SIMULATED: &str =
-    "sim --swarm false --nodes 3 --nemesis partition=500ms --time-limit 3s --rate 100 --seed 1";
+/// The series stops at the first seed that shows the defect.
+const SIMULATED: &str = "sim --swarm false --nodes 3 --nemesis partition=500ms --time-limit 3s \
+    --rate 100 --test-count 20 --jobs 1";
 
-/// Followers lag behind the leader even without faults, so every run exposes this defect.
+/// Followers lag behind the leader even without faults, so almost every run exposes this defect.
 const DEFECT: &str = "--defect follower-read";
 
 const VALID: i32 = 0;

@@ -7,16 +7,19 @@ use std::fs;
 use serde_json::Value;
 
 use super::listed;
-use crate::common::{INVALID, run};
+use crate::common::{run, search_seeds};
 
-/// Simulates the store with `options`. Returns the node that is said to have served the culprit,
-/// and the first leader.
-fn blamed_and_leader(options: &str) -> (String, String) {
+/// Simulates the store with `faults` and `options` until a seed shows a violation. Returns the node
+/// that is said to have served the culprit, and the first leader.
+fn blamed_and_leader(faults: &str, options: &str) -> (String, String) {
     let directory = tempfile::tempdir().unwrap();
-    fs::write(directory.path().join("campaign.toml"), "checks = 'black-box'").unwrap();
-    let load = "--nodes 3 --time-limit 4s --unique-values true --seed 1";
-    let finished = run(directory.path(), &format!("sim campaign.toml {load} {options}"));
-    let summary = finished.expect_code(INVALID).printed();
+    let campaign = format!("checks = 'black-box'\n{faults}");
+    fs::write(directory.path().join("campaign.toml"), campaign).unwrap();
+    let sim = format!("sim campaign.toml --nodes 3 --time-limit 4s --unique-values true {options}");
+    let found = search_seeds(20, "a violation", |seed| {
+        run(directory.path(), &format!("{sim} --seed {seed}")).if_invalid()
+    });
+    let summary = found.printed();
     let culprit = format!("#{}", listed(&summary, "← culprit").first().expect(&summary));
     let has_served_it = |line: &&str| {
         let served = line.split_once(" served ").map_or("", |(_, served)| served);
@@ -34,9 +37,10 @@ fn blamed_and_leader(options: &str) -> (String, String) {
 
 #[test]
 fn a_read_of_a_deposed_leader_is_blamed_on_that_node() {
+    // With one partition, only the first leader is deposed.
     let (blamed, leader) = blamed_and_leader(
-        "--rate 50 --defect local-leader-read --option check-quorum=false \
-         --nemesis partition:leader=1s",
+        "faults = [{ at-ms = 200, duration-ms = 3800, kind = 'partition', shape = 'leader' }]",
+        "--rate 50 --defect local-leader-read --option check-quorum=false",
     );
     assert_eq!(blamed, leader);
 }
@@ -45,9 +49,8 @@ fn a_read_of_a_deposed_leader_is_blamed_on_that_node() {
 #[ignore = "slow: a violation without a fault is also tried on real nodes"]
 fn a_read_of_a_follower_is_not_blamed_on_the_leader() {
     for workload in ["register", "lease"] {
-        let (blamed, leader) = blamed_and_leader(&format!(
-            "--swarm false --rate 300 --defect follower-read --nemesis none --workload {workload}"
-        ));
+        let options = format!("--rate 300 --defect follower-read --workload {workload}");
+        let (blamed, leader) = blamed_and_leader("nemesis = ['none']", &options);
         assert_ne!(blamed, leader, "{workload}");
     }
 }
