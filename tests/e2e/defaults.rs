@@ -181,6 +181,7 @@ fn a_trial_reads_the_old_keys_after_its_restart() {
 fn a_trial_at_a_sync_that_spans_pages_finds_an_ignored_error_and_a_series_counts_its_trials() {
     let store = store(ONE_NODE);
     let line = "sim --system . --test-count 1 --rate 100 --require-effect none \
+                --concurrency 12 --key-count 4 --ops-per-key 50 --unique-values true \
                 --nemesis trial-disk-point-error,trial-power-cut:all";
     // The error comes just before the cut. If an operation succeeded in between, the summary has
     // the error as the last of the earlier faults.

@@ -104,14 +104,24 @@ fn a_gate_replaces_runs_whose_faults_missed_and_all_outputs_count_alike() {
 
 #[test]
 fn a_system_that_does_not_recover_in_one_run_fails_its_gate() {
-    let node = "cd $1; [ -e began -a $2 = 1000011 ] && rm -f up || touch up began
-        exec sleep 99999";
+    let node = "cd $1; echo $2 > seed
+        [ -e began -a $2 = DOOMED ] && rm -f up || touch up began; exec sleep 99999";
     let system = "start = ['sh', '{system}/node.sh', '{directory}', '{seed}']\n\
                   ready = ['test', '-e', '{directory}/up']";
-    let gate = "test-count = 12\nreal-every = 0\n[campaigns.a]\nsystem = '.'\ntestbed = 'sim'\n\
-                workload = 'none'\nnodes = 1\ntime-limit = '1s'\nrecovery-timeout = '2s'\n\
-                faults = [{ at-ms = 500, duration-ms = 200, kind = 'kill', target = 'n1' }]";
-    let directory = project(&[("system.toml", system), ("node.sh", node), ("gate.toml", gate)]);
+    let campaign = "system = '.'\ntestbed = 'sim'\nworkload = 'none'\nnodes = 1\n\
+                    time-limit = '1s'\nrecovery-timeout = '2s'\n\
+                    faults = [{ at-ms = 500, duration-ms = 200, kind = 'kill', target = 'n1' }]";
+    let gate = "test-count = 12\nreal-every = 0\ncampaigns.a = 'a.toml'";
+    let directory = project(&[
+        ("system.toml", system),
+        ("node.sh", node),
+        ("a.toml", campaign),
+        ("gate.toml", gate),
+    ]);
+    // The node recognizes the gate's last run by its own seed, which follows from that of the run.
+    let last = run(directory.path(), "sim a.toml --seed 1000011 --json").expect_code(0);
+    let seed = fs::read_to_string(last.run_directory().join("nodes/n1/seed")).unwrap();
+    fs::write(directory.path().join("node.sh"), node.replace("DOOMED", seed.trim())).unwrap();
     let failed = run(directory.path(), "gate gate.toml --seed 1 --json").expect_code(UNKNOWN);
     let counts = &failed.json()["summary"]["campaigns"]["a"];
     assert_eq!(counts["unknown_kind"], "not-recovered");
