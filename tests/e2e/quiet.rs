@@ -104,10 +104,11 @@ fn a_gate_replaces_runs_whose_faults_missed_and_all_outputs_count_alike() {
 
 #[test]
 fn a_system_that_does_not_recover_in_one_run_fails_its_gate() {
-    let node = "cd $1; echo $2 > seed
-        [ -e began -a $2 = DOOMED ] && rm -f up || touch up began; exec sleep 99999";
+    // A node is ready once the file has its pid, which a doomed one writes only at its first start.
+    let node =
+        "cd $1; echo $2 > seed; [ -e pid -a $2 = DOOMED ] || echo $$ > pid; exec sleep 99999";
     let system = "start = ['sh', '{system}/node.sh', '{directory}', '{seed}']\n\
-                  ready = ['test', '-e', '{directory}/up']";
+                  ready = ['sh', '-c', 'kill -0 $(cat {directory}/pid)']";
     let campaign = "system = '.'\ntestbed = 'sim'\nworkload = 'none'\nnodes = 1\n\
                     time-limit = '1s'\nrecovery-timeout = '2s'\n\
                     faults = [{ at-ms = 500, duration-ms = 200, kind = 'kill', target = 'n1' }]";
