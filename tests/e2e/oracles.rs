@@ -8,7 +8,7 @@ use std::path::Path;
 use labrys_prerequisites::requires;
 use tempfile::TempDir;
 
-use crate::common::{Finished, INVALID, UNKNOWN, USAGE, run};
+use crate::common::{Finished, INVALID, UNKNOWN, USAGE, run, search_seeds};
 
 const TEST: &str = "test --system ./db --swarm false --seed 1 --rate 50 --concurrency 2";
 
@@ -269,7 +269,10 @@ fn a_kill_at_an_io_point_finds_a_file_that_is_removed_before_it_is_replaced() {
     // A plain kill falls between the two calls only now and then, as when the simulator stalls the
     // thread there.
     let command = if cfg!(target_arch = "x86_64") { "sim" } else { "test" };
-    test(&format!("{command} --seed 2"), flawed, "kind = 'kill'").expect_code(0);
+    search_seeds(3, "a plain kill misses the gap", |seed| {
+        let finished = test(&format!("{command} --seed {seed}"), flawed, "kind = 'kill'");
+        if finished.code == Some(0) { Ok(()) } else { Err(finished) }
+    });
     let at_points = "kind = 'io-point', action = 'kill'";
     test("test --seed 2", flawed, at_points)
         .expect_code(INVALID)
