@@ -5,8 +5,10 @@ use std::path::Path;
 
 use clap::{Args as _, FromArgMatches as _};
 use labrys_catalog::embedded::DESCRIPTION;
-use labrys_config::{ConfigError, TestConfig, TestOptions};
+use labrys_config::{TestConfig, TestOptions, name_of};
+use labrys_faults::types::DiskKind;
 use labrys_run::resolve::{chosen, resolve};
+use labrys_run::swarm;
 use labrys_seed::Seed;
 
 /// A system that accepts every sample.

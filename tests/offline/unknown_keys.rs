@@ -13,7 +13,7 @@ use labrys_config::inventory::Inventory;
 use labrys_faults::plan::FaultList;
 use serde_json::Value;
 
-use crate::common::{USAGE, root, run};
+use crate::common::root;
 
 /// Each kind of fault, and each table that a fault can have, without its times.
 const FAULTS: &[&str] = &[

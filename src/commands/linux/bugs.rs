@@ -87,7 +87,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     }
     interrupt::check().map_err(Failure::of)?;
     let all = || rows.iter().flat_map(|row| row.runs.iter().chain(&row.controls));
-    if let Some(run) = all().find(|run| run.error.is_some()) {
+    if let Some(run) = all().find(|run| run.failure.error.is_some()) {
         return Err(Failure::environment(anyhow!("a run ended without a verdict: {run}")));
     }
     Ok(u8::from(!rows.iter().all(Attempt::is_as_expected)))
