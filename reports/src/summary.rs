@@ -270,8 +270,12 @@ fn earlier_faults(
         && let Some((node, sentence)) = losses.first()
     {
         let (at_s, sentence) = (cut.began_ns as f64 / 1e9, shortened(sentence, 200));
-        let _ =
-            writeln!(out, "  The power cut at {at_s:.1} s, on {}: {sentence}.", display_name(node));
+        let more = match losses.len() - 1 {
+            0 => String::new(),
+            others => format!(" The report lists {others} more."),
+        };
+        let node = display_name(node);
+        let _ = writeln!(out, "  The power cut at {at_s:.1} s, on {node}: {sentence}.{more}");
     }
 }
 

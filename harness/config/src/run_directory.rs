@@ -84,8 +84,8 @@ files! { run =>
     cause: "internal/cause.json";
     /// The steps related to the violation of a simulated run.
     story: "internal/story.json";
-    /// The verdicts of the controls without clock steps, if a simulated run with clock steps was
-    /// not valid.
+    /// The verdicts of the run's variants without clock steps, if a simulated run with clock steps
+    /// was not valid.
     steady_verdicts: "internal/verdicts-with-steady-clocks.json";
     /// What the nodes did before the violation, one step on each line.
     steps: "internal/steps.txt";

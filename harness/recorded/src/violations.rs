@@ -14,7 +14,7 @@ use labrys_stored::Format;
 
 use crate::runs::{node_logs, read_json, read_text, read_verdict};
 
-/// Reads the verdicts of a run's controls without clock steps, if it has any.
+/// Reads the verdicts of a run's variants without clock steps, if it has any.
 fn steady_verdicts(run: &RunDirectory) -> Option<Vec<Verdict>> {
     let verdicts: Vec<serde_json::Value> = read_json(&run.steady_verdicts())?;
     verdicts

@@ -159,6 +159,8 @@ fn in_sandbox<T>(
     if let Some(overlays) = overlays {
         overlays.mount();
     }
+    // An overlay that came later would show Go the results of tests again.
+    mount_caches(config).doing("mounting the caches")?;
     set_limits().doing("setting resource limits")?;
     copy_tree(&outside, Path::new(DIRECTORY)).doing("copying the directory in")?;
     let result = body(Mirror::new(&config.mirrored, &outside, online_checker));
@@ -329,6 +331,17 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
     if let Some(here) = &config.here {
         mount_copy(here, config)?;
     }
+    let count = processors(config);
+    (0..count)
+        .try_for_each(|cpu| std::fs::create_dir_all(format!("/sys/devices/system/cpu/cpu{cpu}")))?;
+    let list = if count == 1 { "0\n".to_owned() } else { format!("0-{}\n", count - 1) };
+    ["online", "possible", "present"]
+        .iter()
+        .try_for_each(|name| std::fs::write(format!("/sys/devices/system/cpu/{name}"), &list))
+}
+
+/// Lends the caches of builds to the run, which cannot change them.
+fn mount_caches(config: &Config) -> io::Result<()> {
     for (number, (inside, real)) in config.caches.iter().enumerate() {
         let layers = layers_of_cache(number);
         // A cache may appear at two paths, of which only one has the usual name.
@@ -338,13 +351,7 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
         // Without its cache, a build only takes longer.
         let _ = mount_overlay(&format!("{layers}/lower"), &layers, inside);
     }
-    let count = processors(config);
-    (0..count)
-        .try_for_each(|cpu| std::fs::create_dir_all(format!("/sys/devices/system/cpu/cpu{cpu}")))?;
-    let list = if count == 1 { "0\n".to_owned() } else { format!("0-{}\n", count - 1) };
-    ["online", "possible", "present"]
-        .iter()
-        .try_for_each(|name| std::fs::write(format!("/sys/devices/system/cpu/{name}"), &list))
+    Ok(())
 }
 
 /// Makes Go ignore the results of tests in a cache that we have lent it to speed up its builds.

@@ -95,6 +95,12 @@ pub fn run(mut arguments: Arguments) -> Outcome {
     let arguments = &arguments;
     let request = request(arguments).map_err(Failure::usage)?;
     let (config, _) = request.configure().map_err(Failure::usage)?;
+    if config.sweep == Sweep::WHOLE {
+        return Err(Failure::usage(anyhow::anyhow!(
+            "nothing to shrink: each violation that a sweep finds has a run of its own, with at \
+             most one fault. `labrys report` of their common directory lists those runs"
+        )));
+    }
     if config.sweep != Sweep::OFF {
         return Err(Failure::usage(anyhow::anyhow!(
             "nothing to shrink: the sweep already narrowed the violation down to one fault. \

@@ -96,6 +96,7 @@ impl Registry {
             url_passwords(bytes).filter(|range| !is_stand_in(&bytes[range.clone()])).collect();
         for form in self.forms() {
             ranges.extend(memmem::find_iter(bytes, &form).map(|start| start..start + form.len()));
+            ranges.extend(ends_around_ellipses(bytes, form.as_bytes()));
         }
         ranges.extend(self.option_passwords_in(bytes).map(|(range, _)| range));
         ranges
@@ -185,6 +186,24 @@ impl Registry {
     }
 }
 
+/// Returns where `bytes` have the start of `secret` before an ellipsis, or its end after one. Test
+/// frameworks shorten a long value in that way.
+fn ends_around_ellipses(bytes: &[u8], secret: &[u8]) -> Vec<Range<usize>> {
+    let lengths = || (MIN_BYTES..secret.len()).rev();
+    let mut ranges = Vec::new();
+    for ellipsis in ["...", "…"] {
+        for start in memmem::find_iter(bytes, ellipsis) {
+            let end = start + ellipsis.len();
+            let head = lengths().find(|length| bytes[..start].ends_with(&secret[..*length]));
+            let tail =
+                lengths().find(|length| bytes[end..].starts_with(&secret[secret.len() - length..]));
+            ranges.extend(head.map(|length| start - length..start));
+            ranges.extend(tail.map(|length| end..end + length));
+        }
+    }
+    ranges
+}
+
 /// Returns whether a file that begins with `start` is not text.
 pub(super) fn is_binary(start: &[u8]) -> bool {
     start.contains(&0)
@@ -269,6 +288,14 @@ mod tests {
             registry().mask_distinctly(text).unwrap(),
             "postgres: user=postgres password=[****3], password=postgresql"
         );
+    }
+
+    #[test]
+    fn a_secret_that_was_shortened_in_the_middle_is_masked() {
+        let mut registry = Registry::default();
+        registry.insert("token", "sk-live-9fQ2mXv7Lr4TzB8nKd3W");
+        let masked = registry.mask_distinctly("'sk-live-9f...B8nKd3W' == 'sk-...' or sk-live-9…");
+        assert_eq!(masked.unwrap(), "'[****2]...[****3]' == 'sk-...' or [****4]…");
     }
 
     #[test]

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use labrys_checker::observer::applied_faults;
+use labrys_config::TestConfig;
 use labrys_config::run_directory::RunDirectory;
 use labrys_history::EventKind;
 use labrys_recorded::runs::RecordedRun;
@@ -13,13 +14,18 @@ use labrys_run::runner::{Experiment, Message, Purpose, faultless};
 
 use super::Finished;
 
-/// Returns the advice to set `date`, if a short run without faults passes with today's.
+/// Returns the advice to set `date`, if a short run without faults passes only with today's.
 pub(super) fn advice(run: &Finished<'_>, directory: &RunDirectory) -> Option<String> {
-    let today = faultless::without_faults(&run.config.with_date_of_today()?, Duration::ZERO);
-    let experiment = Experiment { is_only_measured: true, ..Experiment::default() };
-    let request = run.request.related(&today, Purpose::Experiment(experiment));
-    let (result, _files) = run.further(directory, request).ok()?;
-    faultless::is_pass(&result).then(|| {
+    let passes = |config: &TestConfig| {
+        let short = faultless::without_faults(config, Duration::ZERO);
+        let experiment = Experiment { is_only_measured: true, ..Experiment::default() };
+        let request = run.request.related(&short, Purpose::Experiment(experiment));
+        let (result, _files) = run.further(directory, request).ok()?;
+        Some(faultless::is_pass(&result))
+    };
+    let is_to_blame = passes(&run.config.with_date_of_today()?)? && !passes(run.config)?;
+    // An interrupted run has not passed, whatever its date.
+    (is_to_blame && !run.is_over()).then(|| {
         format!(
             "the simulated date is {}, and a short run passes with today's. For certificates that \
              were made outside the run, set `date = \"tomorrow\"` in the campaign, the test or the \

@@ -55,7 +55,10 @@ pub(super) fn begin(
     };
     let directory = RunDirectory::open(path)?;
     if !first.result.is(Validity::Valid) && !first.result.has_missed_operations {
-        directory.remove_mark()?;
+        // An unknown run stays marked: a later check may find it valid, but not the whole.
+        if first.result.is(Validity::Invalid) {
+            directory.remove_mark()?;
+        }
         return Ok(FirstRun::Other(Box::new(first.explain()?)));
     }
     let pending = Pending::of(follow_up, &directory)?;

@@ -45,7 +45,8 @@ fn judge(gate: &Results, root: &Path, run: &RunSummary) -> Option<Validity> {
             // at most one of these for each shard.
             let is_follow_up =
                 |result: &&RunResult| result.in_campaign.sweep.is_some() || own.len() == 1;
-            own.iter().filter(is_follow_up).max_by_key(|result| result.validity)?.clone()
+            // If none is invalid, an earlier gate has left this directory.
+            own.iter().filter(is_follow_up).find(|result| result.is(Validity::Invalid))?.clone()
         } else {
             // An earlier gate may have left it, with the same seed and another violation.
             RunResult::of_verdict(&directory.read_config().ok()?, &directory.read_verdict().ok()?)

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use labrys_config::TestOptions;
+use labrys_config::date::TOMORROW;
 use labrys_config::error::usage;
 use labrys_faults::lines::{render, whole_bytes};
 use labrys_recorded::result::RunResult;
@@ -78,14 +79,16 @@ impl LedgerFile {
     /// campaigns with which it began.
     pub fn open(out: &Path, subject: &mut Subject<'_>) -> Result<(LedgerFile, Vec<Entry>)> {
         let mut path = path_of(out, subject, subject.campaigns.values().map(TestOptions::to_toml))?;
-        if subject.resume && !path.exists() {
-            if let Some(earlier) = begun_earlier(out, subject)? {
+        if subject.resume {
+            let earlier = begun_earlier(out, subject)?;
+            if let Some(earlier) = earlier.filter(|earlier| *earlier == path || !path.exists()) {
                 path = earlier;
                 subject.campaigns.clone_from(&subject.earlier_campaigns);
                 for options in subject.campaigns.values_mut() {
                     options.swarm.get_or_insert(false);
+                    options.date.get_or_insert_with(|| TOMORROW.to_owned());
                 }
-            } else {
+            } else if !path.exists() {
                 refuse_other_series(out, &format!(".{}.", subject.name))?;
             }
         }
@@ -115,7 +118,8 @@ impl LedgerFile {
             }
         };
         content.truncate(whole_bytes(&content));
-        let (mut entries, version) = parse(&content).map_err(|error| refusal(&path, &error))?;
+        let Content { mut entries, version, .. } =
+            parse(&content).map_err(|error| refusal(&path, &error))?;
         for entry in &mut entries {
             locate(entry, out, subject).map_err(|error| refusal(&path, &error))?;
         }
@@ -150,18 +154,35 @@ impl LedgerFile {
     }
 }
 
-/// Returns the entries in the complete lines of a file, and the version of the last one.
-fn parse(content: &[u8]) -> Result<(Vec<Entry>, u32), labrys_stored::Error> {
-    let mut entries = Vec::new();
-    let mut version = FIRST_VERSION;
-    for line in content[..whole_bytes(content)].split_inclusive(|byte| *byte == b'\n') {
-        version = version.max(Format::Progress.check(line)?);
-        match Format::Progress.read_as(version, line)? {
+/// The complete lines of a file.
+struct Content {
+    entries: Vec<Entry>,
+    /// The version of the last line.
+    version: u32,
+    /// The version that has begun the last series.
+    begun_by: Option<u32>,
+}
+
+impl Content {
+    fn is_finished(&self) -> bool {
+        matches!(self.entries.last(), Some(Entry::Finished))
+    }
+}
+
+fn parse(bytes: &[u8]) -> Result<Content, labrys_stored::Error> {
+    let mut content = Content { entries: Vec::new(), version: FIRST_VERSION, begun_by: None };
+    for line in bytes[..whole_bytes(bytes)].split_inclusive(|byte| *byte == b'\n') {
+        content.version = content.version.max(Format::Progress.check(line)?);
+        match Format::Progress.read_as(content.version, line)? {
             Entry::Schema(_) => {}
-            entry => entries.push(entry),
+            series @ Entry::Series { .. } => {
+                content.begun_by = Some(content.version);
+                content.entries.push(series);
+            }
+            entry => content.entries.push(entry),
         }
     }
-    Ok((entries, version))
+    Ok(content)
 }
 
 fn refusal(file: &Path, problem: &dyn std::fmt::Display) -> anyhow::Error {
@@ -207,13 +228,13 @@ fn refuse_other_series(out: &Path, prefix: &str) -> Result<()> {
 
 fn is_finished(file: &Path) -> Result<bool> {
     match parse(&labrys_stored::read(file).unwrap_or_default()) {
-        Ok((entries, _)) => Ok(matches!(entries.last(), Some(Entry::Finished))),
+        Ok(content) => Ok(content.is_finished()),
         Err(newer @ labrys_stored::Error::Newer { .. }) => Err(refusal(file, &newer)),
         Err(labrys_stored::Error::Malformed(_)) => Ok(false),
     }
 }
 
-/// Returns the file in which an earlier version has begun `subject`, if there is one.
+/// Returns the file in which an earlier version has begun `subject`, unless it has ended.
 fn begun_earlier(out: &Path, subject: &Subject<'_>) -> Result<Option<PathBuf>> {
     let texts = || subject.earlier_campaigns.values().map(TestOptions::to_toml);
     let mut paths = vec![path_of(out, subject, texts())?];
@@ -221,9 +242,10 @@ fn begun_earlier(out: &Path, subject: &Subject<'_>) -> Result<Option<PathBuf>> {
         paths.push(path_of(out, subject, texts().map(|text| with_earlier_prefix(&text, prefix)))?);
     }
     let is_earlier = |path: &PathBuf| {
-        let content = labrys_stored::read(path).unwrap_or_default();
-        let first_line = content.split(|byte| *byte == b'\n').next().unwrap_or_default();
-        Format::Progress.check(first_line).is_ok_and(|version| version < FIRST_WITH_DEFAULT_RUNS)
+        parse(&labrys_stored::read(path).unwrap_or_default()).is_ok_and(|content| {
+            content.begun_by.is_some_and(|version| version < FIRST_WITH_DEFAULT_RUNS)
+                && !content.is_finished()
+        })
     };
     Ok(paths.into_iter().find(is_earlier))
 }
@@ -284,6 +306,7 @@ mod tests {
                 .unwrap();
             let entries = LedgerFile::open(out.path(), &mut subject).map(|(_, entries)| entries);
             assert_eq!(matches!(entries.as_deref(), Ok([Entry::Series { seed: 7 }])), resumes);
+            assert_eq!(subject.campaigns["a"].date.as_deref(), resumes.then_some(TOMORROW));
         }
     }
 }

@@ -60,7 +60,7 @@ pub struct Subject<'a> {
     /// The valid options of each campaign, by the name of its runs.
     pub campaigns: BTreeMap<String, TestOptions>,
     /// The same, as versions before 4 of the progress file had them. Those randomized no
-    /// campaign by default, and what one of them has begun is resumed as it began.
+    /// campaign by default, and began each run tomorrow. What they have begun is resumed likewise.
     pub earlier_campaigns: BTreeMap<String, TestOptions>,
     /// Any other settings that select the runs, as text. Resuming requires the same text and the
     /// same campaigns.

@@ -185,6 +185,7 @@ fn trim(run: &RunDirectory) -> Result<()> {
         run.schedule(),
         run.suite(),
         run.recording(),
+        run.follow_up(),
     ];
     for part in [run.history(), run.nodes(), run.logs(), run.report(), run.internal()]
         .iter()

@@ -13,6 +13,7 @@ use labrys_checker::transactions::consistency::Level;
 use labrys_checker::{ModelId, is_path};
 use labrys_config::inventory::Machine;
 use labrys_config::{ClockMechanism, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, invalid};
+use labrys_faults::plan::FaultKind;
 use labrys_faults::types::{Condition, Family, Fault, Trigger, TriggerEvent};
 use labrys_host::NodeCommandName;
 use labrys_testbed::image;
@@ -87,7 +88,7 @@ impl System {
         let has_clock = self.description.clock_arguments.is_some()
             || config.clock_by == ClockMechanism::Libfaketime
             || !config.capabilities().has_namespaces;
-        if self.has_commands_for(Some(Family::Membership)) && has_clock {
+        if self.can_change_members() && has_clock && !self.standard_commands(&config).is_empty() {
             return Ok(config);
         }
         let mut nemesis = Vec::new();
@@ -100,23 +101,27 @@ impl System {
             };
             let all =
                 TestConfig { nemesis: vec!["all".to_owned()], ..config.clone() }.fault_kinds()?;
-            let works = all.iter().filter(|kind| self.has_commands_for(kind.family()));
+            let works = all.iter().filter(|kind| self.has_commands_for(kind, &config));
             let works = works.filter(|kind| has_clock || kind.family() != Some(Family::Clock));
             nemesis.extend(works.map(|kind| format!("{kind}{interval}")));
         }
         Ok(TestConfig { nemesis, ..config })
     }
 
-    /// Returns whether the description has the commands that faults of this family need, if any.
-    fn has_commands_for(&self, family: Option<Family>) -> bool {
-        let commands = self.description.commands.as_ref();
-        match family {
-            Some(Family::Application) => commands.is_some(),
-            Some(Family::Membership) => {
-                commands.is_some_and(|known| known.get("membership").is_some())
+    /// Returns whether the commands that faults of this kind need, if any, are defined.
+    fn has_commands_for(&self, kind: &FaultKind, config: &TestConfig) -> bool {
+        match kind.family() {
+            _ if kind.name() == "application" => !self.standard_commands(config).is_empty(),
+            Some(Family::Application) => {
+                self.description.commands.is_some() || !config.commands.0.is_empty()
             }
+            Some(Family::Membership) => self.can_change_members(),
             _ => true,
         }
+    }
+
+    fn can_change_members(&self) -> bool {
+        self.description.commands.as_ref().is_some_and(|known| known.get("membership").is_some())
     }
 
     /// Rejects a configuration that this system does not support.
@@ -172,9 +177,7 @@ impl System {
             &Variables::names_of(&self.description),
         )
         .map_err(|problem| invalid("command", problem))?;
-        if config.inbound_cut == InboundCut::Removed
-            && !self.has_commands_for(Some(Family::Membership))
-        {
+        if config.inbound_cut == InboundCut::Removed && !self.can_change_members() {
             let problem = format!(
                 "`{}` has no commands that remove a member. Use leader or follower",
                 self.name
@@ -247,9 +250,7 @@ impl System {
     /// the nemesis would run another standard command in its place.
     fn check_commands(&self, config: &TestConfig) -> Result<(), ConfigError> {
         for kind in config.fault_kinds()? {
-            let has_own =
-                kind.family() == Some(Family::Application) && !config.commands.0.is_empty();
-            if !(has_own || self.has_commands_for(kind.family())) {
+            if !self.has_commands_for(&kind, config) {
                 let problem =
                     format!("`{}` has no `commands` for `{kind}` in its description", self.name);
                 return Err(invalid("--nemesis", problem));

@@ -57,7 +57,8 @@ pub fn without_faults(config: &TestConfig, after: Duration) -> TestConfig {
 /// `after` this time is out of reach in real time.
 pub fn on_real_nodes(config: &TestConfig, after: Duration) -> Option<RunRequest> {
     let longest = TIME_LIMIT_BOUNDS.1;
-    if after > longest {
+    // A command runs to its end, however long that has taken in the simulator.
+    if after > longest && !config.has_command() {
         return None;
     }
     let mut real = TestConfig { testbed: TestbedKind::Netns, ..without_faults(config, after) };
@@ -65,6 +66,8 @@ pub fn on_real_nodes(config: &TestConfig, after: Duration) -> Option<RunRequest>
     if !real.has_own_test() {
         real.time_limit = real.time_limit.min(longest);
     }
+    // A start that hangs is waited for in real time too.
+    real.recovery_timeout.0 = real.recovery_timeout.0.map(|timeout| timeout.min(longest));
     let options = for_real_nodes(real.to_options());
     Some(RunRequest { isolation: Isolation::Writes, ..RunRequest::new(options) })
 }

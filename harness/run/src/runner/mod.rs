@@ -66,9 +66,8 @@ impl Runner {
         completed
     }
 
-    /// Performs exactly one run, which writes a run directory without a report, and
-    /// interrupts it at `deadline`.
-    /// `config` is what the options of the request resolve to.
+    /// Performs exactly one run, which writes a run directory without a report, and interrupts it
+    /// at `deadline`. `config` is what the options of the request resolve to.
     ///
     /// # Errors
     /// The run has ended without a verdict.

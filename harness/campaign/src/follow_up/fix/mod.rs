@@ -71,6 +71,8 @@ impl FixCheck<'_> {
     }
 
     fn decide(&self, violation: RecordedViolation, mut pending: Pending) -> Result<RunResult> {
+        // However the check ends, its directory must replay as the check of a fix.
+        write_file(&pending.directory.config(), violation.added_to(&self.config.to_toml()))?;
         if let Some(why) = self.why_inconclusive(&pending.directory)? {
             let why = format!("the replay passes, but {why}");
             let (validity, reason) =
