@@ -45,10 +45,10 @@ const RUNTIME_ERRORS: [&str; 6] = [
 static DEFAULTS: LazyLock<RegexSet> =
     LazyLock::new(|| RegexSet::new(RUNTIME_ERRORS).expect("the patterns are tested"));
 
-/// Reports of a sanitizer, and those with which Go and Java replace death by SIGSEGV, SIGBUS or
-/// SIGILL.
+/// Reports of a sanitizer or of Go's race detector, and those with which Go and Java replace death
+/// by SIGSEGV, SIGBUS or SIGILL.
 pub const MEMORY_ERRORS: &str = concat!(
-    r"(ERROR|WARNING): \w+Sanitizer|:\d+:\d+: runtime error: ",
+    r"(ERROR|WARNING): \w+Sanitizer|WARNING: DATA RACE|:\d+:\d+: runtime error: ",
     r"|^(\[signal |# +)?SIG(SEGV|BUS|ILL)(: | \(0x)",
 );
 

@@ -520,6 +520,7 @@ mod tests {
             (signal(4), "", false),
             (code(139), "", false),
             (code(1), "==7==ERROR: AddressSanitizer: heap-use-after-free", false),
+            (code(66), "WARNING: DATA RACE", false),
             (signal(6), "a.c:4:2: runtime error: signed integer overflow", false),
             (code(2), "panic: nil\n[signal SIGSEGV: segmentation violation code=0x1]", false),
             (signal(6), "#  SIGSEGV (0xb) at pc=0x7f, pid=7", false),
