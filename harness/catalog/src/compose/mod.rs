@@ -37,6 +37,7 @@ use project::ComposeFile;
 pub(crate) use references::resolve;
 pub use references::{References, Resolved};
 use service::Service;
+pub(crate) use stand_in::passwords_of;
 
 /// Ports that identify a protocol with a built-in client.
 const PROTOCOL_PORTS: [(i64, &str); 2] = [(6379, "redis"), (2379, "etcd")];
@@ -68,6 +69,17 @@ read = "GET /{key}"
 write = "PUT /{key} {value}"
 "#
 );
+
+const POWER_CUTS: &str = "\
+# Acknowledged writes must survive a power cut. Remove this line if your system does not \
+promise that.
+faults = [\"power-cut\"]
+";
+
+const NO_POWER_CUTS: &str = "\
+# No service keeps its writes: Redis has no `appendonly`. If you change that, add this line:
+# faults = [\"power-cut\"]
+";
 
 const TESTS_TEMPLATE: &str = "
 # Your driver gets these variables (docs/services.md).
@@ -307,12 +319,23 @@ fn client_of(protocol: Option<&str>, roles: &[Role], is_service: bool) -> String
     }
 }
 
+/// Returns whether the only storage is a cache, so that a power cut would find no data.
+fn has_only_caches(roles: &[Role]) -> bool {
+    let services = roles.iter().flat_map(|role| &role.services).filter(|service| !service.is_job);
+    let (caches, others): (Vec<_>, Vec<_>) = services.partition(|one| stand_in::is_cache(one));
+    // An image may declare volumes of its own.
+    let is_stateless = |service: &Service<'_>| {
+        let containers = [&service.fields, &service.resolved].map(|half| half.get("container"));
+        let mut volumes = containers.into_iter().filter_map(|one| one?.get("volumes")?.as_array());
+        service.is_from_source && volumes.all(Vec::is_empty)
+    };
+    !caches.is_empty() && others.into_iter().all(is_stateless)
+}
+
 fn render(name: &str, client: &str, roles: &[Role], directory: &Path) -> String {
+    let faults = if has_only_caches(roles) { NO_POWER_CUTS } else { POWER_CUTS };
     let mut text = format!(
-        "# Translated from a Compose file; see docs/images.md.\nsummary = {}\n\
-         # Acknowledged writes must survive a power cut. Remove this line if your system does not \
-         promise that.\n\
-         faults = [\"power-cut\"]\n{client}",
+        "# Translated from a Compose file; see docs/images.md.\nsummary = {}\n{faults}{client}",
         Value::from(name)
     );
     for Role { name, fields, services } in roles {

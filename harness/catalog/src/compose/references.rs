@@ -18,6 +18,7 @@ use super::interpolate::{Interpolator, Lookup, Occasion, has_reference};
 use super::paths::{real, relative};
 use super::project::Project;
 use super::service::{Context, Service, tcp_port};
+use super::stand_in::Places;
 use super::yaml::{Yaml, items, pairs, text};
 use super::{merge, stand_in};
 use crate::description::{Description, Role, THIS_MACHINE};
@@ -124,7 +125,7 @@ pub(super) fn take(service: &mut Yaml) -> Map<String, Yaml> {
 }
 
 /// Replaces each null, such as that of a network without settings, by an empty mapping.
-fn replace_nulls(value: &mut Yaml) {
+pub(super) fn replace_nulls(value: &mut Yaml) {
     match value {
         Yaml::Null => *value = Map::new().into(),
         Yaml::Array(items) => items.iter_mut().for_each(replace_nulls),
@@ -192,7 +193,7 @@ impl References {
         for (name, settings) in services {
             let mut fields = context.resolve(name, settings)?.fields;
             if let Some(system) = &role.system {
-                stand_in::adapt(&mut fields, system, description)
+                stand_in::adapt(&mut fields, system, description, &mut Places::default())
                     .map_err(|setting| format!("the installed {system} cannot apply {setting}"))?;
             }
             members.push(fields);

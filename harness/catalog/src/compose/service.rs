@@ -36,6 +36,8 @@ pub(super) struct Context<'a> {
 pub(super) struct Service<'a> {
     pub name: String,
     pub project: Rc<Project<'a>>,
+    /// All of its settings, as they are written.
+    written: Yaml,
     /// The fields that the description gets.
     pub fields: Table,
     /// The settings that it keeps as they are written.
@@ -159,6 +161,7 @@ impl<'a> Service<'a> {
         let mut service = Service {
             name: name.to_owned(),
             project: Rc::clone(project),
+            written: written.clone(),
             fields: own.fields,
             references,
             resolved: resolved.fields,
@@ -186,6 +189,28 @@ impl<'a> Service<'a> {
         }
         report_the_rest(written).iter().for_each(|text| note(text));
         Ok(Some(service))
+    }
+
+    /// Keeps the command and the volumes as they are written, so that each run translates them.
+    /// `description` is the directory of the description.
+    pub fn defer_command_and_volumes(&mut self, description: &Path) -> Result<(), String> {
+        for name in ["entrypoint", "command", "volumes"] {
+            if !self.written[name].is_null() {
+                let mut setting = self.written[name].clone();
+                references::replace_nulls(&mut setting);
+                self.references.insert(name.to_owned(), setting);
+            }
+        }
+        self.fields.remove("start");
+        self.table("container").retain(|field, _| !["entrypoint", "mounts"].contains(&field));
+        let context = Context {
+            project: &self.project,
+            description,
+            replicas: self.replicas,
+            is_from_source: self.is_from_source,
+        };
+        self.resolved = context.resolve(&self.name, &self.references)?.fields;
+        Ok(())
     }
 
     /// Returns the current value of a field.

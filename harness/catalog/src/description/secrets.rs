@@ -10,6 +10,7 @@ use labrys_simulator::places::is_in_sandbox;
 
 use super::{ClientKind, Description, Member, Variables};
 use crate::clients::is_credential_header;
+use crate::compose::passwords_of;
 
 /// The HTTP headers whose value is a scheme and credentials (RFC 9110, section 11.6). They have a
 /// password even if the description spells them out.
@@ -183,6 +184,10 @@ impl Description {
                 {
                     secrets::register_password(name, value);
                 }
+            }
+            // Last, so that a password from a variable has the placeholder of that variable.
+            for (name, password) in passwords_of(role) {
+                secrets::register_password(&name, &password);
             }
         }
         let texts = self.register_options_behind(self.client_passwords(), given);

@@ -11,6 +11,10 @@ pub(super) struct Image {
     pub servers: &'static [&'static str],
     /// Where it keeps its data.
     pub data: &'static str,
+    /// The settings and variables that move its data, or a part of it.
+    pub of_data: &'static [&'static str],
+    /// The settings and variables that name its log, or a directory for logs.
+    pub of_logs: &'static [&'static str],
     /// The settings that say where the server runs. Labrys decides that, so it leaves them out.
     pub of_place: &'static [&'static str],
     /// The settings and variables that choose the port of the clients.
@@ -35,6 +39,8 @@ const IMAGES: [Image; 5] = [
         names: &["postgres"],
         servers: &["postgres"],
         data: "/var/lib/postgresql",
+        of_data: &["data-directory", "PGDATA", "POSTGRES_INITDB_WALDIR"],
+        of_logs: &["log-directory"],
         of_place: &[
             "data-directory",
             "external-pid-file",
@@ -56,6 +62,8 @@ const IMAGES: [Image; 5] = [
         names: &["mariadb", "mysql"],
         servers: &["mariadbd", "mysqld"],
         data: "/var/lib/mysql",
+        of_data: &["datadir"],
+        of_logs: &["log-error"],
         of_place: &["bind-address", "datadir", "log-error", "pid-file", "socket", "tmpdir", "user"],
         of_port: &["port", "MYSQL_TCP_PORT"],
         kept_variables: &["MARIADB_DATABASE", "MYSQL_DATABASE"],
@@ -66,6 +74,8 @@ const IMAGES: [Image; 5] = [
         names: &["redis", "valkey/valkey"],
         servers: &["redis-server", "valkey-server"],
         data: "/data",
+        of_data: &["dir"],
+        of_logs: &["logfile"],
         of_place: &["bind", "dir", "logfile", "pidfile", "protected-mode", "unixsocket"],
         of_port: &["port"],
         kept_variables: &[],
@@ -76,6 +86,8 @@ const IMAGES: [Image; 5] = [
         names: &["rabbitmq"],
         servers: &["rabbitmq-server"],
         data: "/var/lib/rabbitmq",
+        of_data: &["RABBITMQ_MNESIA_BASE", "RABBITMQ_MNESIA_DIR"],
+        of_logs: &["RABBITMQ_LOG_BASE", "RABBITMQ_LOGS"],
         of_place: &[],
         of_port: &["RABBITMQ_NODE_PORT"],
         kept_variables: &[
@@ -106,6 +118,8 @@ const IMAGES: [Image; 5] = [
         ],
         servers: &["etcd"],
         data: "/etcd-data",
+        of_data: &["data-dir", "wal-dir"],
+        of_logs: &[],
         of_place: &[
             "advertise-client-urls",
             "data-dir",

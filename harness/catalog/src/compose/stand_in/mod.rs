@@ -6,6 +6,7 @@
 //! setting that could make it write to the user's files.
 
 mod images;
+mod places;
 mod settings;
 
 use std::path::Path;
@@ -13,11 +14,12 @@ use std::path::Path;
 use toml::{Table, Value};
 
 use self::images::{ETCD, Image, RABBITMQ, REDIS};
+pub(super) use self::places::Places;
 use self::settings::{Setting, is_option};
 use super::env_file;
 use super::service::Service;
 use super::yaml::text;
-use crate::description::Variables;
+use crate::description::{Role, Variables};
 
 /// The server of the image `redis`, which has no configuration file: it takes snapshots now and
 /// then, and has no log. The built-in role would sync each write.
@@ -32,9 +34,6 @@ const REDIS_START: [&str; 9] = [
     "--dir",
     "{data}",
 ];
-
-/// Mounts that only give a container the time zone of its machine.
-const TIME_ZONE_FILES: [&str; 2] = ["/etc/localtime", "/etc/timezone"];
 
 /// Returns the built-in system that can stand in for the image of a service.
 pub(super) fn system_for(service: &Service<'_>) -> Option<&'static str> {
@@ -56,11 +55,12 @@ pub(super) fn replace<'a>(
     if service.has_configs {
         return Err("its `configs`".to_owned());
     }
-    let holds_data = |path: &&String| {
-        Path::new(path).starts_with(image.data) || Path::new(image.data).starts_with(path)
-    };
-    if let Some(path) = service.tmpfs.iter().find(holds_data) {
-        return Err(format!("the tmpfs at {path}, which loses its data"));
+    let mut service = service.clone();
+    // Its command may name a mounted `redis.conf`, whose passwords must not be copied.
+    let halves = [&service.fields, &service.resolved];
+    if system == REDIS && halves.into_iter().any(has_command) && halves.into_iter().any(has_mounts)
+    {
+        service.defer_command_and_volumes(directory)?;
     }
     if has_command(&service.fields) && has_command(&service.resolved) {
         return Err("its `entrypoint`".to_owned());
@@ -70,9 +70,14 @@ pub(super) fn replace<'a>(
         None => service.fields["image"].clone(),
     };
     let mut note = format!("{}: the installed {system} stands for {written}", service.name);
-    let mut service = service.clone();
-    let mut unused = adapt(&mut service.fields, system, directory)?;
-    unused.extend(adapt(&mut service.resolved, system, directory)?);
+    // A run adapts the references alone, so they must not rely on the places of the other fields.
+    let mut places = Places::default();
+    let unused_references = adapt(&mut service.resolved, system, directory, &mut places)?;
+    let mut unused = adapt(&mut service.fields, system, directory, &mut places)?;
+    unused.extend(unused_references);
+    if let Some(path) = service.tmpfs.iter().find(|path| places.overlaps_data(image, path)) {
+        return Err(format!("the tmpfs at {path}, which loses its data"));
+    }
     if !unused.is_empty() {
         note += &format!(". It has no use for {}", unused.join(", "));
     }
@@ -85,13 +90,47 @@ pub(super) fn replace<'a>(
     Ok((service, note))
 }
 
+/// Returns whether a service is a stand-in for Redis that does not log its writes. It takes a
+/// snapshot after a minute at the earliest, so it promises nothing about a power cut.
+pub(super) fn is_cache(service: &Service<'_>) -> bool {
+    if service.fields.get("system").and_then(Value::as_str) != Some(REDIS) {
+        return false;
+    }
+    let settings = redis_settings(&strings(service.field("arguments")));
+    let log = settings.iter().rfind(|setting| setting.name == "appendonly");
+    !log.is_some_and(|setting| setting.value.eq_ignore_ascii_case("yes"))
+}
+
+/// Returns the passwords among the arguments of a stand-in, each with the name of its setting.
+pub(crate) fn passwords_of(role: &Role) -> Vec<(String, String)> {
+    let mut passwords = Vec::new();
+    if role.system.as_deref() == Some(REDIS) {
+        for setting in redis_settings(&Variables::default().fill_line(&role.arguments)) {
+            let named = |password: &str| (setting.name.clone(), password.to_owned());
+            passwords.extend(setting.redis_passwords().into_iter().map(named));
+        }
+    }
+    passwords
+}
+
+fn redis_settings(arguments: &[String]) -> Vec<Setting> {
+    // The user may have edited the description, and put something else first.
+    let first = arguments.iter().position(|word| is_option(word)).unwrap_or(arguments.len());
+    Setting::of_arguments(&arguments[first..], Image::of_system(REDIS).expect("it is listed"))
+}
+
+fn has_mounts(fields: &Table) -> bool {
+    fields.get("container").is_some_and(|container| container.get("mounts").is_some())
+}
+
 fn has_command(fields: &Table) -> bool {
     fields.contains_key("start")
         || fields.get("container").is_some_and(|container| container.get("entrypoint").is_some())
 }
 
 /// Turns the `fields` of a container into those of a role that is the built-in `system`. Returns
-/// the names of the variables and settings that make no difference to it.
+/// the names of the variables and settings that make no difference to it. Adds to `places` those
+/// that the fields name.
 ///
 /// # Errors
 /// As for [`replace`].
@@ -99,6 +138,7 @@ pub(super) fn adapt(
     fields: &mut Table,
     system: &str,
     directory: &Path,
+    places: &mut Places,
 ) -> Result<Vec<String>, String> {
     let image = Image::of_system(system).ok_or("the settings of a Compose file")?;
     let container = take_table(fields, "container");
@@ -107,7 +147,7 @@ pub(super) fn adapt(
     let mounts = container.get("mounts").and_then(Value::as_table).cloned().unwrap_or_default();
     fields.retain(|field, _| !["image", "ready", "port"].contains(&field));
 
-    let mut stand_in = StandIn { image, fields, mounts, unused: Vec::new() };
+    let mut stand_in = StandIn { image, fields, mounts, places, unused: Vec::new() };
     let mut arguments = Vec::new();
     for setting in stand_in.settings_in(&command, directory)? {
         if stand_in.is_passed_on(&setting)? {
@@ -118,10 +158,7 @@ pub(super) fn adapt(
         stand_in.fields.insert("arguments".to_owned(), arguments.into());
     }
     stand_in.take_variables()?;
-    // Its data directory starts empty, whatever an earlier `docker compose up` has left there.
-    let is_setting = |path: &&String| {
-        !Path::new(path).starts_with(image.data) && !TIME_ZONE_FILES.contains(&path.as_str())
-    };
+    let is_setting = |path: &&String| !stand_in.places.explains_mount(image, path);
     match stand_in.mounts.keys().find(is_setting) {
         Some(path) if path.starts_with("/docker-entrypoint-initdb.d") => {
             Err(format!("the scripts in {path}, which a job can run instead"))
@@ -137,6 +174,7 @@ struct StandIn<'a> {
     fields: &'a mut Table,
     /// The mounted files that have not been applied, by their paths in the container.
     mounts: Table,
+    places: &'a mut Places,
     unused: Vec<String>,
 }
 
@@ -202,6 +240,7 @@ impl StandIn<'_> {
             self.set_port(name, &setting.value)?;
             return Ok(false);
         }
+        self.places.note(self.image, name, &setting.value);
         if self.image.of_place.contains(&name) {
             self.unused.push(format!("`{name}`"));
             return Ok(false);
@@ -234,6 +273,7 @@ impl StandIn<'_> {
         let mut kept = Table::new();
         for (name, value) in take_table(self.fields, "environment") {
             let text = value.as_str().expect("a translation has only strings here");
+            self.places.note(self.image, &name, text);
             if self.image.system == ETCD
                 && let Some(setting) = Setting::of_etcd_variable(&name, text)
             {

@@ -13,6 +13,10 @@ const OF_POSTGRES: [(&str, &str); 4] = [
     ("p", "port"),
 ];
 
+/// The settings of Redis whose value is a password.
+const REDIS_PASSWORDS: [&str; 4] =
+    ["requirepass", "masterauth", "tls-key-file-pass", "tls-client-key-file-pass"];
+
 pub(super) struct Setting {
     /// The name, in lower case and with `-`.
     pub name: String,
@@ -86,10 +90,22 @@ impl Setting {
         Some(Setting { name, value: value.to_owned(), words: Vec::new() })
     }
 
+    /// Returns the passwords in a setting of Redis.
+    pub fn redis_passwords(&self) -> Vec<&str> {
+        if REDIS_PASSWORDS.contains(&self.name.as_str()) {
+            return vec![self.value.as_str()];
+        }
+        if self.name != "user" {
+            return Vec::new();
+        }
+        // These rules of an ACL add or remove a password, or its hash.
+        self.value.split(' ').filter_map(|rule| rule.strip_prefix(['>', '<', '#', '!'])).collect()
+    }
+
     /// Returns whether the value has a path that leads out of the server's directory.
     pub fn names_outer_file(&self) -> bool {
         // These are passwords, which may have any letters.
-        if ["requirepass", "masterauth", "user"].contains(&self.name.as_str()) {
+        if self.name == "user" || REDIS_PASSWORDS.contains(&self.name.as_str()) {
             return false;
         }
         let mut parts = self.value.split([' ', '=', ',', ':', ';', '"', '\'', '<', '>']);

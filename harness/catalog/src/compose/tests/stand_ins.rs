@@ -35,6 +35,13 @@ fn a_stand_in_has_the_settings_of_the_file() {
         ("image: postgres, command: postgres -c fsync=off -p 5 -D /x", "syncfs -c fsync=off", 5),
         ("image: postgres, environment: [PGPORT=6, POSTGRES_PASSWORD=x]", "syncfs", 6),
         ("image: postgres, volumes: ['./conf:/var/lib/postgresql/data']", "syncfs", 5432),
+        ("image: postgres, volumes: ['./conf:/var/log/postgresql']", "syncfs", 5432),
+        (
+            "image: postgres, volumes: ['./conf:/pg'], environment: [PGDATA=/pg/a, 'B=${SYNC}']",
+            "syncfs",
+            5432,
+        ),
+        ("image: redis, command: --logfile /l/r.log, volumes: ['./conf:/l']", "{data}", 6379),
         (
             "image: mariadb, command: --innodb_flush_log_at_trx_commit=0 --datadir=/home",
             "--skip-grant-tables --innodb_flush_log_at_trx_commit=0",
@@ -67,6 +74,9 @@ fn a_setting_that_a_stand_in_cannot_have_is_refused() {
         ("image: redis, command: --dbfilename ../../x", "`dbfilename`"),
         ("image: redis, tmpfs: '/data:size=1m'", "tmpfs at /data"),
         ("image: postgres, volumes: [{ type: tmpfs, target: /var/lib/postgresql/data }]", "tmpfs"),
+        ("image: redis, command: --dir /r, tmpfs: /r", "tmpfs at /r"),
+        ("image: postgres, environment: [PGDATA=/pg/a, 'B=${SYNC}'], tmpfs: /pg", "tmpfs at /pg"),
+        ("image: etcd, environment: [ETCD_WAL_DIR=/wal], tmpfs: /wal", "tmpfs at /wal"),
         ("image: postgres, command: -c config_file=/etc/p.conf", "`config-file`"),
         ("image: postgres, environment: [POSTGRES_INITDB_ARGS=-k]", "POSTGRES_INITDB_ARGS"),
         ("image: postgres, volumes: ['./conf:/docker-entrypoint-initdb.d']", "a job"),
@@ -77,6 +87,40 @@ fn a_setting_that_a_stand_in_cannot_have_is_refused() {
     ] {
         let problem = import_beside_worker(db).err().expect(db);
         assert!(problem.starts_with("`services.db`: ") && problem.contains(named), "{problem}");
+    }
+}
+
+#[test]
+fn the_passwords_of_a_mounted_file_are_secret_and_not_in_the_description() {
+    let conf = "requirepass first-s3cret\nuser app on >second-s3cret ~*\nport 7000";
+    for file in ["/r.conf", "${FILE:-/r.conf}"] {
+        let compose = format!(
+            "services:\n  worker: {{ build: ., command: work }}\n  db: {{ image: redis, \
+             command: '{file}', volumes: ['./r.conf:/r.conf', 'data:/data'] }}"
+        );
+        let imported = import(&[("compose.yaml", &compose), ("r.conf", conf)], &[]).expect(file);
+        assert!(!format!("{:?}", imported.translation).contains("s3cret"), "{file}");
+        let description = imported.load(&[]).expect(file);
+        let role = description.of_role(&description.roles["db"]);
+        let start = role.start.join(" ");
+        assert!(start.contains("--requirepass first-s3cret") && role.port == 7000, "{start}");
+        description.register_secrets(&labrys_config::TestOptions::default()).expect("no names");
+        assert!(!labrys_sanitize::secrets::conceal_argument(&start).contains("s3cret"));
+    }
+}
+
+#[test]
+fn power_cuts_are_promised_unless_the_only_storage_is_a_cache() {
+    for (db, is_promised) in [
+        ("image: redis", false),
+        ("image: redis, command: '--appendonly ${SYNC}'", false),
+        ("image: redis, command: --appendonly yes", true),
+        ("image: postgres", true),
+        ("image: redis }\n  other: { image: postgres", true),
+        ("image: redis }\n  other: { build: ., command: store, volumes: ['v:/v']", true),
+    ] {
+        let description = import_beside_worker(db).expect(db).load(&[]).expect(db);
+        assert_eq!(!description.faults.is_empty(), is_promised, "{db}");
     }
 }
 
