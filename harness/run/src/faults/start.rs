@@ -17,7 +17,7 @@ use labrys_seed::Seed;
 use labrys_testbed::{FaultLink, Injectors, Testbed};
 
 use self::leaders::{LeaderNeeds, SamplingLeaders};
-use super::driver::{DriverParts, FaultDriver, Look, UserFaults};
+use super::driver::{BeforeStep, DriverParts, FaultDriver, Look, UserFaults};
 use super::generator::TrialHost;
 use super::io_points::IoPoints;
 use super::link::{NemesisProcess, NemesisSetup};
@@ -64,6 +64,7 @@ pub(crate) fn start_nemesis(
         clock: Arc::new(clock),
         seed: config.seed.fork("nemesis"),
         look,
+        before_step: search_files_of(&deployment.cluster),
         aims_at_live_nodes: config.faults.0.is_empty(),
         io_points: Some(io_points),
         user_faults: Some(user_faults),
@@ -112,10 +113,17 @@ pub(crate) fn start_nemesis_of_check(
         clock,
         seed: Seed(1),
         look: look_at(cluster, &commands, LeaderNeeds::default()),
+        before_step: search_files_of(cluster),
         aims_at_live_nodes: false,
         io_points: None,
         user_faults: None,
     })
+}
+
+/// Returns the callback that searches the nodes' files before a step can empty them.
+fn search_files_of(cluster: &Arc<Cluster>) -> BeforeStep {
+    let cluster = Arc::clone(cluster);
+    Box::new(move |id, fault, action| cluster.search_files_before(id, fault, action))
 }
 
 /// Returns the link to what applies the testbed's faults, if anything does.

@@ -47,6 +47,9 @@ use crate::interpreter::{EventSink, NemesisDriver};
 /// also told whether the fault is in the plan.
 pub(crate) type Look = Box<dyn Fn(&Scheduled, bool) -> View + Send + Sync>;
 
+/// A callback that precedes each step of the nemesis, and gets the id of the fault.
+pub(crate) type BeforeStep = Box<dyn Fn(u64, &Fault<Nodes>, Action) + Send + Sync>;
+
 /// Performs the faults that the user has written. Their steps call the driver in turn.
 pub(crate) trait UserFaults: Send + Sync {
     /// Begins the [`Fault::Own`] with this id.
@@ -102,6 +105,7 @@ pub(crate) struct DriverParts<'a> {
     pub clock: Arc<dyn Clock>,
     pub seed: Seed,
     pub look: Look,
+    pub before_step: BeforeStep,
     /// Whether planned targets avoid the nodes that are down. Those of the user's schedule do not.
     pub aims_at_live_nodes: bool,
     /// Chooses the I/O point for each `io-point` fault that does not specify one.
@@ -148,6 +152,7 @@ struct Shared {
     history: Arc<dyn EventSink>,
     clock: Arc<dyn Clock>,
     look: Look,
+    before_step: BeforeStep,
     aims_at_live_nodes: bool,
     io_points: Option<IoPoints>,
     user_faults: Option<Arc<dyn UserFaults>>,
@@ -189,6 +194,7 @@ impl FaultDriver {
             history: parts.history,
             clock: parts.clock,
             look: parts.look,
+            before_step: parts.before_step,
             aims_at_live_nodes: parts.aims_at_live_nodes,
             io_points: parts.io_points,
             user_faults: parts.user_faults,

@@ -90,6 +90,7 @@ impl FaultDriver {
         if let Some(nodes) = nodes_of_command(resolved) {
             self.user_faults()?.begin_command(self, id, nodes)?;
         }
+        (self.0.before_step)(id, resolved, Action::Apply);
         let request = Request::Apply { fault_id: id, resolved: resolved.clone() };
         let response = self.0.nemesis.request_one(request);
         response.map_err(|error| anyhow!("the nemesis could not apply `{resolved}`: {error}"))
@@ -109,6 +110,7 @@ impl FaultDriver {
             // Its `undo` may need the node that it has stopped.
             self.user_faults()?.end(self, id, None)?;
         }
+        (self.0.before_step)(id, resolved, Action::Undo);
         match self.0.nemesis.request_one(Request::Undo { fault_id: id }) {
             Ok(report) => Ok(report),
             // The nemesis has refused it before changing anything.

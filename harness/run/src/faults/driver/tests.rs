@@ -47,6 +47,7 @@ impl Fixture {
             clock,
             seed: Seed(1),
             look: Box::new(|_, _| View { nodes: vec!["n1".to_owned()], ..View::default() }),
+            before_step: Box::new(|_, _, _| {}),
             aims_at_live_nodes: false,
             io_points: None,
             user_faults: None,

@@ -1,8 +1,8 @@
 //! Searches the text files in a node's data directory, where some servers also keep their log.
 //!
 //! Most files there hold what clients have stored, which may be any text. So a line casts no doubt
-//! if a client has sent it, or if a node reads its file back. The files are read only once, when
-//! the nodes have stopped.
+//! if a client has sent it, or if a node reads its file back. All files are read when the nodes
+//! have stopped. A restart or a wipe may empty a log, so some are read before those too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -89,8 +89,9 @@ impl DataFiles {
         Ok(())
     }
 
-    /// Notes how long the files are after an exit, which may be a `crash`.
-    pub(super) fn note_exit(&mut self, crash: Option<&NodeExit>) -> Result<()> {
+    /// Notes how long the files are after an exit, which may be a `crash`. Returns the files that
+    /// it has measured.
+    pub(super) fn note_exit(&mut self, crash: Option<&NodeExit>) -> Result<Vec<PathBuf>> {
         let lengths = self.survey(if crash.is_some() { usize::MAX } else { MEASURED_FILES })?;
         if let Some(crash) = crash {
             let gain = |(name, length): (&PathBuf, &u64)| {
@@ -100,8 +101,26 @@ impl DataFiles {
             };
             self.last_words.push((crash.clone(), lengths.iter().map(gain).collect()));
         }
+        let names = lengths.keys().cloned().collect();
         self.lengths.extend(lengths);
-        Ok(())
+        Ok(names)
+    }
+
+    /// Collects the suspect lines of the disk's copies, and of the files that have just been
+    /// `measured`. The node should be down or about to be killed: its own reads are missed.
+    pub(super) fn search_early(
+        &mut self,
+        processes: &Processes,
+        node: usize,
+        system: &Path,
+        measured: &[PathBuf],
+    ) -> Result<()> {
+        let unread = measured.iter().filter(|name| !self.read_back.contains(*name));
+        let roots = unread.map(|name| self.survey.directory.join(name)).collect();
+        let collected = self.collect(processes, node, system, roots);
+        // Forget these reads, which would make each file pass for data.
+        self.host.survey_data(&DataSurvey { most_files: 0, ..self.survey.clone() })?;
+        collected
     }
 
     /// Collects the suspect lines, and removes the disk's copies. Call it when the node and its
@@ -112,8 +131,23 @@ impl DataFiles {
         node: usize,
         system: &Path,
     ) -> Result<()> {
+        self.collect(processes, node, system, vec![self.survey.directory.clone()])?;
+        if processes.nodes[node].spec.disk_file.is_some() {
+            self.host.run("rm", &["-rf", "--", &self.survey.copies.to_string_lossy()])?;
+        }
+        Ok(())
+    }
+
+    /// Collects the suspect lines of the text files in `roots`, and of the disk's copies.
+    fn collect(
+        &mut self,
+        processes: &Processes,
+        node: usize,
+        system: &Path,
+        mut roots: Vec<PathBuf>,
+    ) -> Result<()> {
         let DataSurvey { directory, copies, .. } = self.survey.clone();
-        let roots = vec![directory.clone(), copies.clone()];
+        roots.push(copies.clone());
         let search = FileSearch { roots, skipped: self.listed.clone(), began_with: None };
         let mut files = BTreeMap::new();
         for (path, file) in self.host.text_files(&search)? {
@@ -144,13 +178,11 @@ impl DataFiles {
             let text = may_be_log_lines(&path, gained);
             let text = String::from_utf8_lossy(&text);
             let lines = text.lines().filter(|line| is_suspect.iter().any(|matches| matches(line)));
-            let lines: BTreeSet<String> = lines.take(MAX_SUSPECTS).map(str::to_owned).collect();
+            let room = MAX_SUSPECTS - self.suspects.get(&name).map_or(0, BTreeSet::len);
+            let lines: BTreeSet<String> = lines.take(room).map(str::to_owned).collect();
             if !lines.is_empty() {
-                self.suspects.insert(name, lines);
+                self.suspects.entry(name).or_default().extend(lines);
             }
-        }
-        if processes.nodes[node].spec.disk_file.is_some() {
-            self.host.run("rm", &["-rf", "--", &copies.to_string_lossy()])?;
         }
         Ok(())
     }

@@ -4,7 +4,7 @@
 //! files are those in the node's directory and in its image, and those that it has open for
 //! writing. Those in its data directory have [rules of their own](super::data_files).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
@@ -14,6 +14,8 @@ use labrys_catalog::description::oracles::{
 };
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{UnknownKind, Validity};
+use labrys_faults::types::{Fault, Nodes, RestartData};
+use labrys_history::faults::Action;
 use labrys_host::{FileSearch, Host};
 use labrys_nemesis::Layout;
 use labrys_testbed::image::writable_layers;
@@ -44,10 +46,23 @@ pub(super) struct UnlistedLogs {
     /// The number of the node's crashes at the last search.
     crashes: usize,
     has_started: bool,
+    /// The ids of the active faults of its disk, which a read of its data could use up.
+    disk_faults: BTreeSet<u64>,
     /// The first file with a violation, and that line.
     finding: Option<(PathBuf, String)>,
     /// `None` for an attached node.
     pub(super) data: Option<DataFiles>,
+}
+
+/// Why a node's files are searched.
+#[derive(Clone, Copy)]
+enum Occasion {
+    /// The node has exited, or is about to be started. It may be running again already.
+    Exit,
+    /// Its data directory is about to be emptied or replaced.
+    Wipe,
+    /// The run has ended.
+    End,
 }
 
 /// What is the same for the files of all nodes.
@@ -147,11 +162,22 @@ impl UnlistedLogs {
 
     /// Searches what the files have gained. Call it after each exit of the node, so that the last
     /// words of a crash, which is judged separately, can be told from those of other processes.
-    fn search(&mut self, processes: &Processes, rules: &Rules) -> Result<()> {
+    fn search(&mut self, processes: &Processes, rules: &Rules, occasion: Occasion) -> Result<()> {
+        let is_data_at_risk = match occasion {
+            Occasion::Exit => matches!(processes.live_daemon(self.node), Ok(None)),
+            Occasion::Wipe => true,
+            Occasion::End => false,
+        };
         let crashes = processes.crashes(self.node).unwrap_or_default();
         let has_crashed = crashes.len() > std::mem::replace(&mut self.crashes, crashes.len());
         let crash = if has_crashed { crashes.last() } else { None };
-        self.data.iter_mut().try_for_each(|data| data.note_exit(crash))?;
+        if let Some(data) = &mut self.data {
+            let measured = data.note_exit(crash)?;
+            if is_data_at_risk && self.disk_faults.is_empty() {
+                // A power cut may make this fail, which must not spare the other files.
+                let _ = data.search_early(processes, self.node, &rules.system, &measured);
+            }
+        }
         for (name, (path, bytes)) in self.discover()? {
             let searched = self.searched_bytes.get(&name).copied().unwrap_or(0);
             if bytes == searched || self.finding.is_some() {
@@ -179,6 +205,13 @@ impl UnlistedLogs {
             }
         }
         Ok(())
+    }
+
+    fn note_disk_fault(&mut self, id: u64, action: Action) {
+        match action {
+            Action::Apply => self.disk_faults.insert(id),
+            Action::Undo => self.disk_faults.remove(&id),
+        };
     }
 
     /// Returns the path that `logs.files` would give for a file.
@@ -237,15 +270,57 @@ impl Cluster {
             searched_bytes: BTreeMap::new(),
             crashes: 0,
             has_started: false,
+            disk_faults: BTreeSet::new(),
             finding: None,
             data,
         });
     }
 
-    /// Notes what is in a node's files before it starts.
+    /// Notes what is in a node's files before it starts, which may empty them.
     pub(super) async fn skip_unlisted_logs(&self, node: usize) -> Result<()> {
         let all = Arc::clone(&self.unlisted_logs);
-        self.blocking(move |_| lock(&all).get_mut(node).map_or(Ok(()), UnlistedLogs::skip)).await
+        let rules = self.rules();
+        self.blocking(move |processes| {
+            let mut all = lock(&all);
+            let Some(logs) = all.get_mut(node) else { return Ok(()) };
+            if logs.has_started {
+                // What cannot be read now is left to the next search.
+                let _ = logs.search(processes, &rules, Occasion::Exit);
+            }
+            logs.skip()
+        })
+        .await
+    }
+
+    /// Searches the files that a step of the fault `id` may empty. Blocks.
+    pub(crate) fn search_files_before(&self, id: u64, fault: &Fault<Nodes>, action: Action) {
+        let on_each = |nodes: &Nodes, work: &dyn Fn(&mut UnlistedLogs)| {
+            let mut all = lock(&self.unlisted_logs);
+            let is_hit = |logs: &&mut UnlistedLogs| nodes.iter().any(|it| it == logs.host.name());
+            all.iter_mut().filter(is_hit).for_each(work);
+        };
+        let search = |logs: &mut UnlistedLogs, occasion| {
+            if logs.has_started {
+                // What cannot be read now is left to the next search.
+                let _ = logs.search(&self.processes, &self.rules(), occasion);
+            }
+        };
+        match (fault, action) {
+            (Fault::Disk { target, .. } | Fault::IoPoint { target, .. }, _) => {
+                on_each(target, &|logs| logs.note_disk_fault(id, action));
+            }
+            (Fault::Restart { target, data: RestartData::Empty }, Action::Apply)
+            | (Fault::Restart { target, data: RestartData::Stale }, Action::Undo) => {
+                on_each(target, &|logs| search(logs, Occasion::Wipe));
+            }
+            (
+                Fault::Kill { target, .. }
+                | Fault::PowerCut { target, .. }
+                | Fault::Restart { target, .. },
+                Action::Undo,
+            ) => on_each(target, &|logs| search(logs, Occasion::Exit)),
+            _ => {}
+        }
     }
 
     /// Notes which files the nodes have open.
@@ -277,7 +352,7 @@ impl Cluster {
             for logs in lock(&all).iter_mut() {
                 if exited.iter().any(|name| name == logs.host.name()) {
                     // What cannot be read now is left to the next search.
-                    let _ = logs.search(processes, &rules);
+                    let _ = logs.search(processes, &rules, Occasion::Exit);
                 }
             }
             Ok(())
@@ -290,7 +365,7 @@ impl Cluster {
     pub(super) fn close_unlisted_logs(&self) -> Vec<String> {
         let rules = self.rules();
         let search = |logs: &mut UnlistedLogs| {
-            let searched = logs.search(&self.processes, &rules).and_then(|()| {
+            let searched = logs.search(&self.processes, &rules, Occasion::End).and_then(|()| {
                 let mut data = logs.data.iter_mut();
                 data.try_for_each(|data| data.search(&self.processes, logs.node, &rules.system))
             });
