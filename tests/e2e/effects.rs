@@ -105,6 +105,30 @@ fn promised_power_cuts_must_reach_the_data_and_untried_own_kinds_are_listed() {
     }
 }
 
+#[requires("/dev/fuse")]
+#[test]
+fn a_named_log_is_no_data_for_a_power_cut() {
+    let cut = "nodes = 1\nfaults = [{ at-ms = 0, duration-ms = 100, kind = 'power-cut', \
+               target = 'n1' }]";
+    for place in ["{data}", "{directory}"] {
+        simulate(&system(place), cut, &[]).expect_code(0);
+        let system = format!("{}logs.files = ['{place}/values']", system(place));
+        simulate(&system, cut, &[]).expect_code(UNKNOWN).expect_words(&["had no effect"]);
+    }
+}
+
+#[requires("/dev/fuse")]
+#[test]
+fn promised_wipes_must_reach_the_data() {
+    for (place, code, words) in [("{data}", 0, &[][..]), (".", UNKNOWN, &[NO_DATA])] {
+        let system = format!(
+            "{}faults = ['restart']\ndefaults.nemesis = ['restart-empty=1s', 'pause=1s']",
+            system(place)
+        );
+        simulate(&system, "nodes = 3", &[]).expect_code(code).expect_words(words);
+    }
+}
+
 /// Runs the function `mine`, whose body is `body`, once on a node that runs `script`.
 fn with_own_fault(script: &str, body: &str, more_faults: &str) -> Finished {
     let system = "start = ['sh', '{system}/node.sh']\nready = ['true']\nown-faults.mine = 'f.py'";
@@ -156,9 +180,16 @@ fn a_panic_in_the_data_directory_is_unknown_unless_it_is_data() {
     let cut = "{ at-ms = 0, duration-ms = 100, kind = 'power-cut', target = 'n1', \
                loss = 'everything' }";
     let named = ["`panic: bad` to {data}/server.log", "`logs.files`"];
+    // Only the first process panics, and each begins the log anew.
+    let first = "([ -e seen ] || echo panic: bad) > {data}/server.log; touch seen";
+    let kill = "{ at-ms = 0, duration-ms = 100, kind = 'kill', target = 'n1' }";
+    let wipe = "{ at-ms = 0, duration-ms = 100, kind = 'restart', target = 'n1', data = 'empty' }";
     for (script, fault, code, words) in [
         (once, pause, UNKNOWN, &named[..]),
         (once, cut, UNKNOWN, &named),
+        (first, kill, UNKNOWN, &named),
+        (first, cut, UNKNOWN, &named),
+        (first, wipe, UNKNOWN, &named),
         (&format!("{stored}; cat {{data}}/store > /dev/null"), pause, 0, &[]),
         (&format!("cat {{data}}/store > /dev/null; {stored}; sync {{data}}/store"), cut, 0, &[]),
     ] {

@@ -39,7 +39,7 @@ pub(super) struct Disk {
     pub syncs: u64,
     pub logs: LogCopies,
     /// The number of writes and renames since the last power cut. Outside the data directory, a
-    /// sync counts in place of a write, which may be to a log.
+    /// sync counts in place of a write, which may be to a log. Named logs do not count at all.
     pub writes: u64,
     /// Whether there were once [`WRITES_IN_USE`].
     was_in_use: bool,
@@ -109,6 +109,11 @@ impl Disk {
         self.was_in_use
     }
 
+    /// Returns whether the description names this file as a log.
+    pub fn is_log(&self, ino: Ino) -> bool {
+        self.logs.is_named(&self.volume.tree.name(ino))
+    }
+
     pub fn cut_power(&mut self, fault_id: u64, loss: PowerLoss, seed: u64) -> io::Result<Lost> {
         self.is_in_use();
         self.without_power.insert(fault_id);
@@ -176,7 +181,7 @@ impl Disk {
             Some(Failure::ShortWrite) if data.len() > 1 => &data[..data.len() / 2],
             Some(failure) => return Err(failure.errno().into()),
         };
-        self.writes += u64::from(self.volume.is_data(ino));
+        self.writes += u64::from(self.volume.is_data(ino) && !self.is_log(ino));
         self.volume.write(ino, offset, data)?;
         self.logs.after_write(&self.volume.tree.name(ino));
         Ok(data.len())
@@ -224,7 +229,7 @@ impl Disk {
         let operation = match scope {
             Scope::Directory(_) => Operation::SyncDirectory,
             Scope::Data(ino, _) | Scope::File(ino, _) => {
-                self.writes += u64::from(!self.volume.is_data(ino));
+                self.writes += u64::from(!self.volume.is_data(ino) && !self.is_log(ino));
                 Operation::SyncFile
             }
             Scope::Everything => Operation::SyncFile,

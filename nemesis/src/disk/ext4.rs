@@ -197,6 +197,7 @@ impl Ext4 {
         let has_content =
             |listing: &Listing| listing.get(path).is_some_and(|file| file.bytes > Some(0));
         match &self.set_up {
+            _ if self.logs.is_named(path) => false,
             Some((data, ended)) if !path.starts_with(data) => {
                 let modified = self.directory.join(path).metadata().and_then(|it| it.modified());
                 has_content(after) && modified.is_ok_and(|modified| modified > *ended)

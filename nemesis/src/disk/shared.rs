@@ -188,7 +188,8 @@ impl Shared {
             Scope::Data(ino, _) | Scope::File(ino, _) | Scope::Directory(ino) => ino,
             Scope::Everything => ROOT,
         };
-        if matches!(scope, Scope::Data(..) | Scope::File(..)) && !self.lock().volume.is_data(ino) {
+        let is_outside = |disk: &Disk| !disk.volume.is_data(ino) && !disk.is_log(ino);
+        if matches!(scope, Scope::Data(..) | Scope::File(..)) && is_outside(&self.lock()) {
             self.written().outside = true;
         }
         let is_spanning = self.lock().volume.unsynced(ino).is_some_and(Unsynced::spans_pages);

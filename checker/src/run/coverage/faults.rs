@@ -83,13 +83,19 @@ fn gap_of_implied(
         Some(Reach::Data) => (writers(run, |_, data| data), "its data directory"),
     };
     if writers.is_empty() {
+        let otherwise = if *are_aimed {
+            "set `require-effect` to `none`"
+        } else {
+            "remove the fault from the description"
+        };
         let reason = format!(
             "{name} touched none of the system's data: no node wrote to {place} during the whole \
-             run. Let the nodes keep their data in {{data}}, or set `require-effect` to `none`"
+             run, or only a few times, as for a PID file. If the nodes keep data, let them keep it \
+             in {{data}}. If they keep none, {otherwise}"
         );
         return Some(Gap::NotTested { reason });
     }
-    // A replica that has stored nothing yet is still a place where its role keeps data.
+    // A replica that has stored nothing yet is still a place where its group keeps data.
     let mut hit = faults.iter().flat_map(|fault| &fault.nodes);
     let has_hit_writer =
         hit.any(|node| writers.iter().any(|writer| group_of(run, writer) == group_of(run, node)));

@@ -70,12 +70,18 @@ pub(crate) fn implied_faults(
     let has_all = config.nemesis.iter().any(|entry| name_of(entry) == "all");
     let is_required = |id| requested.iter().any(|it| it.is_required && it.ids.contains(&id));
     let kind_of = |Ended { fault, within, is_named, reach }: &Ended| {
+        let is_on_disk = matches!(reach, Some(Reach::Disk | Reach::Data));
         if !is_named {
             let family = fault.family();
-            let is_promised = matches!(family, Family::PowerCut | Family::Disk)
-                && (promised.contains(&family) || !has_all);
+            let place = match fault {
+                // A default run need not reach the point, but the disk must be in use.
+                Fault::IoPoint { .. } => Reach::Disk,
+                _ if is_on_disk => (*reach)?,
+                _ => return None,
+            };
+            let is_promised = promised.contains(&family) || !has_all;
             return (is_default_run && within.is_none() && is_promised)
-                .then(|| (format!("the fault `{family}`"), Some(Reach::Disk), false));
+                .then(|| (format!("the fault `{family}`"), Some(place), false));
         }
         let Some(owner) = within else {
             return Some((format!("the test's `{}`", fault.name()), *reach, true));
@@ -84,7 +90,6 @@ pub(crate) fn implied_faults(
         if is_required(*owner) {
             return Some((name, *reach, true));
         }
-        let is_on_disk = matches!(reach, Some(Reach::Disk | Reach::Data));
         (is_default_run && is_on_disk).then_some((name, *reach, false))
     };
     let mut kinds: Vec<ImpliedFaults> = Vec::new();
