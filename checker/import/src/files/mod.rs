@@ -482,6 +482,10 @@ fn is_not_history(path: &Path) -> bool {
     if IGNORED_NAMES.contains(&name) {
         return true;
     }
+    // The recorders' list of a history's parts, and its lock.
+    if name.starts_with('.') && (name.ends_with(".parts") || name.ends_with(".parts.lock")) {
+        return true;
+    }
     // The attributes of files in an archive from macOS.
     if name.starts_with("._") {
         return true;
