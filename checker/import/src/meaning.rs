@@ -49,14 +49,12 @@ impl Meaning {
     pub fn matters_in(self, history: &History) -> bool {
         match self {
             Meaning::Key => {
-                let keys: Option<BTreeSet<_>> =
-                    history.each_operation().map(|operation| operation.key()).collect();
-                let operations = history.each_operation().len();
-                keys.is_some_and(|keys| {
-                    let is_id = keys.len() == operations && operations > FEW_OPERATIONS;
-                    let is_flag = keys.iter().all(|key| matches!(key, Value::Bool(_)));
-                    keys.len() > 1 && !is_id && !is_flag
-                })
+                // An operation that lacks the field does not make the others share an object.
+                let each_key = || history.each_operation().filter_map(|operation| operation.key());
+                let keys: BTreeSet<_> = each_key().collect();
+                let is_id = keys.len() == each_key().count() && keys.len() > FEW_OPERATIONS;
+                let is_flag = keys.iter().all(|key| matches!(key, Value::Bool(_)));
+                keys.len() > 1 && !is_id && !is_flag
             }
             // A query has no argument, and a field that updates have too says something else.
             Meaning::Result => {

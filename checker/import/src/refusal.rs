@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use labrys_checker::{CheckError, CheckSpec, ModelError, ModelId, fields_of, models_with_field};
-use labrys_history::{History, Input, ReadError, ReadOptions, Remedy, Text, argument};
+use labrys_history::{History, Input, Outcome, ReadError, ReadOptions, Remedy, Text, argument};
 use labrys_sanitize::text;
 use serde_json::value::RawValue;
 
@@ -25,6 +25,10 @@ const MAX_FIELDS: usize = 20;
 
 /// The condition under which fields may be ignored.
 const IF_NOTES: &str = "If they say nothing about an operation's object, effect or result";
+
+/// The advice for a key that consists of several fields, which no option joins.
+const JOIN_KEYS: &str =
+    "If several name the object together, as a table and a row do, join them with a filter";
 
 const NEEDED: &str = concat!(
     r#"{"client": 0, "op": "get", "key": "x", "result": 7, "#,
@@ -152,6 +156,7 @@ impl Repair {
         let Ok(without) = &self.history else { return Vec::new() };
         let mut sentences = Vec::new();
         for meaning in Meaning::ALL.into_iter().filter(|meaning| meaning.is_missing_from(without)) {
+            let before = sentences.len();
             for field in fields.iter().take(MAX_FIELDS) {
                 let supply = |standard| self.supplying(meaning, field, standard, input, spec);
                 if let Some(remedies) = meaning.fields().iter().copied().find_map(supply) {
@@ -159,6 +164,10 @@ impl Repair {
                     let field = text::line(field);
                     sentences.push(format!("If {field} {}, {run}", meaning.condition()));
                 }
+            }
+            // Each of those commands ignores the other fields.
+            if matches!(meaning, Meaning::Key) && sentences.len() > before + 1 {
+                sentences.push(JOIN_KEYS.to_owned());
             }
         }
         sentences
@@ -180,16 +189,38 @@ impl Repair {
         let ignoring = Remedy::IgnoreField(field.clone());
         let mut remedies = vec![Remedy::Field(field.clone(), standard)];
         remedies.extend(self.remedies.iter().filter(|other| **other != ignoring).cloned());
-        let mut read = input.read(&with_remedies(&remedies, spec));
-        // Only the user knows what `false` means. A field that needs more means something else.
-        if let Err(ReadError::Record { remedy: Some(remedy), .. }) = &read
-            && *remedy == Remedy::Outcome("false".into(), None)
-        {
-            remedies.push(remedy.clone());
-            read = input.read(&with_remedies(&remedies, spec));
+        if matches!(meaning, Meaning::Outcome) {
+            let (codes, operations) = own_codes(&remedies, input, spec)?;
+            remedies.extend(codes.iter().map(|code| Remedy::Outcome(code.clone(), None)));
+            // Any of them may be the success. A different one in each operation is an ID.
+            if codes.len() > 1 {
+                return (codes.len() < operations).then_some(remedies);
+            }
         }
-        meaning.matters_in(&read.ok()?.history).then_some(remedies)
+        let read = input.read(&with_remedies(&remedies, spec)).ok()?;
+        meaning.matters_in(&read.history).then_some(remedies)
     }
+}
+
+/// Returns the outcomes of `input` that only the user can translate, and its number of operations.
+/// Returns `None` if there are too many to be outcomes, or if the file needs something else.
+fn own_codes(remedies: &[Remedy], input: &Input, spec: &CheckSpec) -> Option<(Vec<Text>, usize)> {
+    let mut options = with_remedies(remedies, spec);
+    let mut codes = Vec::new();
+    for _ in 0..MAX_TRIALS {
+        match input.read(&options) {
+            Ok(read) => return Some((codes, read.history.each_operation().len())),
+            Err(ReadError::Record { remedy: Some(Remedy::Outcome(code, None)), .. }) => {
+                // The file could be read while each operation counted as a success. Only `false`
+                // cannot be one.
+                let outcome = if &*code == "false" { Outcome::Info } else { Outcome::Ok };
+                Remedy::Outcome(code.clone(), Some(outcome)).try_in(&mut options);
+                codes.push(code);
+            }
+            Err(_) => return None,
+        }
+    }
+    None
 }
 
 fn with_remedies(remedies: &[Remedy], spec: &CheckSpec) -> ReadOptions {
