@@ -122,25 +122,38 @@ func beginPart(path string) (int, error) {
 	return len(runs), os.WriteFile(register, []byte(strings.Join(runs, "\n")+"\n"), 0o666)
 }
 
-// thisRun names the command that Labrys runs, or else the `go test` that has started this program, or else its outermost process.
+// thisRun names the test run to which this process belongs.
 func thisRun() string {
+	if run := os.Getenv("LABRYS_TEST_RUN"); run != "" {
+		return run
+	}
 	if directory := os.Getenv("LABRYS_HISTORIES"); directory != "" {
 		return "0 " + directory
 	}
-	outermost := describeProcess(os.Getpid())
-	if outermost == nil {
+	process := describeProcess(os.Getpid())
+	if process == nil {
 		return fmt.Sprint("0 ", os.Getpid(), " ", loadedAt.UnixNano())
 	}
-	for {
-		switch parent := describeProcess(outermost.parent); {
-		case parent != nil && parent.program == outermost.program:
+	return outermostRunner(process).name
+}
+
+// The programs that run tests. A JVM is not among them, because editors, CI agents and Gradle's daemon outlive a run.
+var runnerProgram = regexp.MustCompile(`^((python|pypy)[0-9.]*t?|Python|node|nodejs|go)$`)
+
+// outermostRunner returns the outermost ancestor that may run tests, or else process. An interactive shell gives each command a process
+// group.
+func outermostRunner(process *systemProcess) *systemProcess {
+	outermost := process
+	for parent := describeProcess(process.parent); parent != nil; process, parent = parent, describeProcess(parent.parent) {
+		isWorker := process == outermost && parent.program == process.program
+		if !isWorker && parent.group != process.group {
+			break
+		}
+		if isWorker || runnerProgram.MatchString(filepath.Base(parent.program)) {
 			outermost = parent
-		case parent != nil && filepath.Base(parent.program) == "go":
-			return parent.name
-		default:
-			return outermost.name
 		}
 	}
+	return outermost
 }
 
 func isRunning(run string) bool {
@@ -153,6 +166,7 @@ func isRunning(run string) bool {
 type systemProcess struct {
 	name    string // Its ID and its start, because an ID alone may be used again.
 	parent  int
+	group   string
 	program string
 }
 
@@ -161,9 +175,9 @@ func describeProcess(pid int) *systemProcess {
 	if pid == 0 {
 		return nil
 	}
-	described := func(start, parent, program string) *systemProcess {
+	described := func(start, parent, group, program string) *systemProcess {
 		parentID, _ := strconv.Atoi(parent)
-		return &systemProcess{fmt.Sprint(pid, " ", start), parentID, program}
+		return &systemProcess{fmt.Sprint(pid, " ", start), parentID, group, program}
 	}
 	if _, err := os.Stat("/proc/self"); err == nil {
 		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -172,16 +186,16 @@ func describeProcess(pid int) *systemProcess {
 		if err != nil || len(fields) < 20 {
 			return nil
 		}
-		return described(fields[19], fields[1], program)
+		return described(fields[19], fields[1], fields[2], program)
 	}
-	ps := exec.Command("ps", "-o", "ppid=", "-o", "lstart=", "-o", "comm=", "-p", strconv.Itoa(pid))
+	ps := exec.Command("ps", "-o", "ppid=", "-o", "pgid=", "-o", "lstart=", "-o", "comm=", "-p", strconv.Itoa(pid))
 	ps.Env = append(os.Environ(), "LC_ALL=C")
 	printed, _ := ps.Output()
 	words := strings.Fields(string(printed))
-	if len(words) < 7 {
+	if len(words) < 8 {
 		return nil
 	}
-	return described(strings.Join(words[1:6], " "), words[0], filepath.Base(words[len(words)-1]))
+	return described(strings.Join(words[2:7], " "), words[0], words[1], filepath.Base(words[len(words)-1]))
 }
 
 // Fields are the extra fields of an invocation. The field "process" names the client; by default, Labrys assigns numbers.

@@ -14,6 +14,9 @@ const LOCK_ATTEMPTS = 2000;
 const LOCK_PAUSE_MS = 5;
 const LOADED_AT = Date.now();
 
+// The programs that run tests. A JVM is not among them, because editors, CI agents and Gradle's daemon outlive a run.
+const RUNNER = /^((python|pypy)[0-9.]*t?|Python|node|nodejs|go)$/;
+
 // How many recorders this process has created for each pipe or device. Test runners such as Jest load this module again for each test
 // file, with new globals, but all of those share `fs`.
 const partsOfDevice = (fs[Symbol.for("labrys.parts")] ??= new Map());
@@ -138,7 +141,15 @@ function beginPart(path) {
     fs.appendFileSync(register, `${run}\n`);
     return runs.length + 1;
   } finally {
-    fs.rmdirSync(`${register}.lock`);
+    unlock(`${register}.lock`);
+  }
+}
+
+function unlock(directory) {
+  try {
+    fs.rmdirSync(directory);
+  } catch (error) {
+    if (error.code !== "ENOENT") throw error; // Otherwise another recorder has taken it for stale.
   }
 }
 
@@ -153,13 +164,25 @@ function lock(directory) {
   }
 }
 
-// Names the command that Labrys runs, or else the outermost process of this program, such as the `node --test` that has started a file.
+// Names the test run to which this process belongs.
 function thisRun() {
+  if (process.env.LABRYS_TEST_RUN) return process.env.LABRYS_TEST_RUN;
   if (process.env.LABRYS_HISTORIES) return `0 ${process.env.LABRYS_HISTORIES}`;
-  let outermost = describeProcess(process.pid);
-  if (!outermost) return `0 ${process.pid} ${performance.timeOrigin}`;
-  for (let parent; (parent = describeProcess(outermost.parent))?.program === outermost.program; ) outermost = parent;
-  return outermost.name;
+  const current = describeProcess(process.pid);
+  return current ? outermostRunner(current).name : `0 ${process.pid} ${performance.timeOrigin}`;
+}
+
+// Returns the outermost ancestor that may run tests, or else `current`. An interactive shell gives each command a process group.
+function outermostRunner(current) {
+  let runner = current;
+  let child = current;
+  for (let parent = describeProcess(child.parent); parent; parent = describeProcess(child.parent)) {
+    const isWorker = child === runner && parent.program === child.program;
+    if (!isWorker && parent.group !== child.group) break;
+    if (isWorker || RUNNER.test(basename(parent.program))) runner = parent;
+    child = parent;
+  }
+  return runner;
 }
 
 // Returns nothing if the process has ended, or if that cannot be found out. The name has its start, because an ID may be used again.
@@ -169,12 +192,12 @@ function describeProcess(pid) {
     if (fs.existsSync("/proc/self")) {
       const stat = fs.readFileSync(`/proc/${pid}/stat`, "utf8");
       const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" "); // From the third on; see proc(5).
-      return { name: `${pid} ${fields[19]}`, parent: Number(fields[1]), program: fs.readlinkSync(`/proc/${pid}/exe`) };
+      return { name: `${pid} ${fields[19]}`, parent: Number(fields[1]), group: fields[2], program: fs.readlinkSync(`/proc/${pid}/exe`) };
     }
-    const columns = ["-o", "ppid=", "-o", "lstart=", "-o", "comm=", "-p", String(pid)];
+    const columns = ["-o", "ppid=", "-o", "pgid=", "-o", "lstart=", "-o", "comm=", "-p", String(pid)];
     const printed = require("node:child_process").execFileSync("ps", columns, { encoding: "utf8", env: { ...process.env, LC_ALL: "C" } });
     const words = printed.trim().split(/\s+/);
-    return { name: `${pid} ${words.slice(1, 6).join(" ")}`, parent: Number(words[0]), program: basename(words.at(-1)) };
+    return { name: `${pid} ${words.slice(2, 7).join(" ")}`, parent: Number(words[0]), group: words[1], program: basename(words.at(-1)) };
   } catch {
     return undefined;
   }

@@ -176,6 +176,8 @@ public final class History {
         /** A recorder holds the lock for some milliseconds. After 10 s, it must have been killed. */
         private static final int LOCK_ATTEMPTS = 2000;
         private static final long LOCK_PAUSE_NS = 5_000_000;
+        /** The other programs that run tests. Not every JVM counts, because editors, CI agents and Gradle's daemon outlive a run. */
+        private static final Pattern RUNNER = Pattern.compile(".*/((python|pypy)[0-9.]*t?|Python|node|nodejs|go)");
         /** For pipes and the like, which keep nothing. */
         private static final Map<Path, Integer> OF_DEVICE = new HashMap<>();
 
@@ -214,25 +216,44 @@ public final class History {
             return Files.size(path) > 0 && startedAt < changedAt && changedAt <= System.currentTimeMillis();
         }
 
-        /** Names the command that Labrys runs, or else the outermost process of this program, such as the Maven that has forked it. */
+        /** Names the test run to which this process belongs. */
         private static String thisRun() {
+            String named = System.getenv("LABRYS_TEST_RUN");
+            if (named != null && !named.isEmpty()) return named;
             String directory = System.getenv("LABRYS_HISTORIES");
             if (directory != null) return "0 " + directory;
-            ProcessHandle outermost = ProcessHandle.current();
             // Gradle's daemon serves many runs.
-            if (System.getProperty("org.gradle.test.worker") != null) return nameOf(outermost);
+            if (System.getProperty("org.gradle.test.worker") != null) return nameOf(ProcessHandle.current());
+            return nameOf(outermostRunner(outermostJvm()));
+        }
+
+        /** Returns the outermost ancestor that may run tests, or else jvm. An interactive shell gives each command a process group. */
+        private static ProcessHandle outermostRunner(ProcessHandle jvm) {
+            ProcessHandle runner = jvm;
+            Optional<String> group = groupOf(jvm);
+            Optional<ProcessHandle> parent = jvm.parent();
+            while (group.isPresent() && parent.flatMap(Parts::groupOf).equals(group)) {
+                if (parent.get().info().command().filter(RUNNER.asMatchPredicate()).isPresent()) runner = parent.get();
+                parent = parent.get().parent();
+            }
+            return runner;
+        }
+
+        /** Returns the outermost process of this program, such as the Maven that has forked it. */
+        private static ProcessHandle outermostJvm() {
+            ProcessHandle outermost = ProcessHandle.current();
             Optional<ProcessHandle> parent = outermost.parent();
             if (System.getProperty("sun.java.command", "").matches("(?s).*(surefirebooter|surefire\\.booter).*")) {
                 // Maven starts a fork through a shell, and may itself run on another JDK.
                 if (parent.filter(Parts::isJava).isEmpty()) parent = parent.flatMap(ProcessHandle::parent);
-                return nameOf(parent.filter(Parts::isJava).orElse(outermost));
+                return parent.filter(Parts::isJava).orElse(outermost);
             }
             Optional<String> program = outermost.info().command();
             while (program.isPresent() && parent.isPresent() && parent.get().info().command().equals(program)) {
                 outermost = parent.get();
                 parent = outermost.parent();
             }
-            return nameOf(outermost);
+            return outermost;
         }
 
         private static boolean isJava(ProcessHandle process) {
@@ -248,12 +269,21 @@ public final class History {
 
         /** Returns the ID and the start of a process, because an ID alone may be used again. */
         private static String nameOf(ProcessHandle process) {
+            Optional<String> start = statusOf(process).map(fields -> fields[19]);
+            return process.pid() + " " + start.or(() -> process.info().startInstant().map(Object::toString)).orElse("");
+        }
+
+        private static Optional<String> groupOf(ProcessHandle process) {
+            return statusOf(process).map(fields -> fields[2]);
+        }
+
+        /** Returns the fields of /proc/PID/stat from the third on; see proc(5). */
+        private static Optional<String[]> statusOf(ProcessHandle process) {
             try {
                 String stat = new String(Files.readAllBytes(Path.of("/proc/" + process.pid() + "/stat")), StandardCharsets.ISO_8859_1);
-                String[] fields = stat.substring(stat.lastIndexOf(')') + 2).split(" "); // From the third on; see proc(5).
-                return process.pid() + " " + fields[19];
+                return Optional.of(stat.substring(stat.lastIndexOf(')') + 2).split(" "));
             } catch (IOException notLinux) {
-                return process.pid() + " " + process.info().startInstant().map(Object::toString).orElse("");
+                return Optional.empty();
             }
         }
     }

@@ -6,13 +6,18 @@ runs have ended. The recorders for other languages use the same file.
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import os
+import re
 import time
 
 # A recorder holds the lock for some milliseconds. After 10 s, it must have been killed.
 _LOCK_ATTEMPTS = 2000
 _LOCK_PAUSE_S = 0.005
+
+# The programs that run tests. A JVM is not among them, because editors, CI agents and Gradle's daemon outlive a run.
+_RUNNER = r"(python|pypy)[0-9.]*t?|Python|node|nodejs|go"
 
 _LOADED_AT = time.time()
 _parts_of_device: dict[str, itertools.count[int]] = {}  # For pipes and the like, which keep nothing.
@@ -22,7 +27,7 @@ def begin(path: str) -> int:
     """Returns the number of a new part of the file at the real `path`. Empties the file if it is from an earlier run."""
     if not os.path.isfile(path):
         return next(_parts_of_device.setdefault(path, itertools.count(1)))
-    run = _this_run()
+    run = this_run()
     directory, name = os.path.split(path)
     register = os.path.join(directory, f".{name}.parts")
     for _ in range(_LOCK_ATTEMPTS):
@@ -45,19 +50,33 @@ def begin(path: str) -> int:
             file.write(run + "\n")
             return len(runs) + 1
     finally:
-        os.rmdir(register + ".lock")
+        with contextlib.suppress(FileNotFoundError):  # Another recorder has taken it for stale.
+            os.rmdir(register + ".lock")
 
 
-def _this_run() -> str:
-    """Names the command that Labrys runs, or else the outermost process of this program, such as the pytest that has started a worker."""
+def this_run() -> str:
+    """Names the test run to which this process belongs."""
+    if os.environ.get("LABRYS_TEST_RUN"):
+        return os.environ["LABRYS_TEST_RUN"]
     if "LABRYS_HISTORIES" in os.environ:
         return "0 " + os.environ["LABRYS_HISTORIES"]
     process = _describe(os.getpid())
     if process is None:
         return f"0 {os.getpid()} {_LOADED_AT}"
-    while (parent := _describe(process.parent)) is not None and parent.program == process.program:
+    return _outermost_runner(process).name
+
+
+def _outermost_runner(process: _Process) -> _Process:
+    """Returns the outermost ancestor that may run tests, or else `process`. An interactive shell gives each command a process group."""
+    runner = process
+    while (parent := _describe(process.parent)) is not None:
+        is_worker = process is runner and parent.program == process.program
+        if not is_worker and parent.group != process.group:
+            break
+        if is_worker or re.fullmatch(_RUNNER, os.path.basename(parent.program)):
+            runner = parent
         process = parent
-    return process.name
+    return runner
 
 
 def _is_running(run: str) -> bool:
@@ -67,9 +86,10 @@ def _is_running(run: str) -> bool:
 
 
 class _Process:
-    def __init__(self, pid: int, start: str, parent: str, program: str) -> None:
+    def __init__(self, pid: int, start: str, parent: str, group: str, program: str) -> None:
         self.name = f"{pid} {start}"  # An ID alone may be used again.
         self.parent = int(parent)
+        self.group = group
         self.program = program
 
 
@@ -81,11 +101,11 @@ def _describe(pid: int) -> _Process | None:
         if os.path.isdir("/proc/self"):
             with open(f"/proc/{pid}/stat", "rb") as stat:
                 fields = stat.read().rpartition(b")")[2].decode().split()  # From the third on; see proc(5).
-            return _Process(pid, fields[19], fields[1], os.readlink(f"/proc/{pid}/exe"))
+            return _Process(pid, fields[19], fields[1], fields[2], os.readlink(f"/proc/{pid}/exe"))
         import subprocess
 
-        command = ["ps", "-o", "ppid=", "-o", "lstart=", "-o", "comm=", "-p", str(pid)]
+        command = ["ps", "-o", "ppid=", "-o", "pgid=", "-o", "lstart=", "-o", "comm=", "-p", str(pid)]
         words = subprocess.run(command, capture_output=True, text=True, check=False, env={**os.environ, "LC_ALL": "C"}).stdout.split()
-        return _Process(pid, " ".join(words[1:6]), words[0], os.path.basename(words[-1]))
+        return _Process(pid, " ".join(words[2:7]), words[0], words[1], os.path.basename(words[-1]))
     except (OSError, IndexError):
         return None

@@ -6,19 +6,23 @@ import errno
 import json
 import math
 import os
+import sys
 import threading
 import time
 import weakref
+import zlib
 
 from . import parts
 
 TYPE_CHECKING = False  # Importing `typing` would slow down the start of every client and model.
 if TYPE_CHECKING:
+    from types import FrameType
     from typing import IO, Any, NoReturn
 
 _RESERVED = frozenset("index time_ns process kind f key value error labrys-history labrys-part".split())
 _COUNTER_UPDATES = ("add", "increment", "incr", "decrement", "decr")
 _MAX_DEPTH = 100
+_CLIENTS_PER_WORKER = 10**9  # Keeps the process IDs of workers apart that share no counter.
 _UNSET: Any = object()
 _quote = json.encoder.encode_basestring  # What `json.dumps` calls for a string, after it has built an encoder.
 _VERSION = ',"labrys-history":2'
@@ -67,18 +71,33 @@ class History:
     """Records operations to a file. Events are written at once, so a process crash loses none.
 
     The first recorder of a test run replaces the file. Each further one adds a separate part, whose number is `part`. Threads and forked
-    processes can share a recorder.
+    processes can share a recorder. The workers of `multiprocessing` also share one that a module creates at its top level.
 
     What cannot be recorded raises `TypeError`. It also marks the file as incomplete, in case the test catches that exception.
     """
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self.path = os.path.abspath(path)
+        variable = _variable_of_statement(sys._getframe(1))
+        if variable in os.environ and _is_worker() and self._join(*json.loads(os.environ[variable])):
+            return
+        paths = [self.path]
         files = [open(path, "ab", buffering=0)]
         self.part = parts.begin(os.path.realpath(path))
         if "LABRYS_HISTORIES" in os.environ:  # Labrys runs this test, and checks the copy.
-            files.append(open(os.path.join(os.environ["LABRYS_HISTORIES"], f"history-{os.urandom(6).hex()}.jsonl"), "xb", buffering=0))
+            paths.append(os.path.join(os.environ["LABRYS_HISTORIES"], f"history-{os.urandom(6).hex()}.jsonl"))
+            files.append(open(paths[-1], "xb", buffering=0))
         self._begin(files, _Counters(), time.monotonic_ns())
+        if variable:
+            os.environ[variable] = json.dumps([paths, self.part, self._start])
+
+    def _join(self, paths: list[str], part: int, start_ns: int) -> bool:
+        """Continues the part of the parent process. Returns false if that is in another file."""
+        if paths[0] != self.path:
+            return False
+        self.part = part
+        self._begin([open(path, "ab", buffering=0) for path in paths], _Counters(os.getpid() * _CLIENTS_PER_WORKER), start_ns)
+        return True
 
     def _begin(self, files: list[IO[bytes]], counters: _Counters, start_ns: int) -> None:
         self._files = files
@@ -126,6 +145,24 @@ class History:
                     written += file.write(line[written:])
 
 
+def _variable_of_statement(caller: FrameType) -> str:
+    """Names the variable that tells workers about the recorder of a module's top-level statement. Returns "" for any other caller.
+
+    Unless `multiprocessing` forks a worker directly, the worker imports the module again, and so repeats that statement.
+    """
+    if caller.f_code.co_name != "<module>":
+        return ""
+    # With the prefix `LABRYS_`, it would reach simulated runs, and make each differ.
+    return f"_LABRYS_RECORDER_{zlib.crc32(os.fsencode(os.path.abspath(caller.f_code.co_filename)))}_{caller.f_lineno}"
+
+
+def _is_worker() -> bool:
+    """Returns whether `multiprocessing` has started this process."""
+    module = sys.modules.get("multiprocessing.process")
+    # A worker has no parent yet while it imports the main module.
+    return module is not None and (module.parent_process() is not None or hasattr(module.current_process(), "_inheriting"))
+
+
 class _HistoryOfTest(History):
     """The history of a cluster test. All its processes append to one file, however they were started."""
 
@@ -157,8 +194,8 @@ class _Counters:
     CLIENTS = 0
     WRITERS = 1  # The processes that have written an event.
 
-    def __init__(self) -> None:
-        self._counts = [0, 0]
+    def __init__(self, first_client: int = 0) -> None:
+        self._counts = [first_client, 0]
 
     def __enter__(self) -> _Counters:
         return self

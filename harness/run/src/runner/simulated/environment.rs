@@ -162,8 +162,10 @@ pub fn with_those_of_user(completed: Vec<(String, String)>) -> Vec<(String, Stri
     variables.into_iter().collect()
 }
 
-/// These choose the runs of a user's test. A run must be the same however it was chosen.
-const SWITCHES: [&str; 4] = ["LABRYS_SIM", "LABRYS_SEED", "LABRYS_SEEDS", "LABRYS_DATE"];
+/// These choose the runs of a user's test, or name its runner. A run must be the same however it
+/// was chosen.
+const SWITCHES: [&str; 5] =
+    ["LABRYS_SIM", "LABRYS_SEED", "LABRYS_SEEDS", "LABRYS_DATE", "LABRYS_TEST_RUN"];
 
 /// Returns the variables that every node gets from the user, with the paths that they have inside.
 /// The sandbox has its own account and locale.
