@@ -95,7 +95,7 @@ func nextRunName(t *testing.T) string {
 	return fmt.Sprintf("%s (%d)", t.Name(), earlier.(int)+1)
 }
 
-// isInBody is 1 while this process executes the body of a test.
+// isInBody is 1 while this process executes the body of a test, or its parallel subtests.
 var isInBody int32
 
 func runInside(t *testing.T, name string, body func(c *Cluster)) {
@@ -111,6 +111,7 @@ func runInside(t *testing.T, name string, body func(c *Cluster)) {
 	hasReturned := false
 	// A clean-up, because it waits for the parallel subtests of body.
 	t.Cleanup(func() {
+		atomic.StoreInt32(&isInBody, 0)
 		ending := Fields{"report": "ran"}
 		if t.Failed() {
 			ending["failure"] = Fields{"error": "FAIL", "message": "its log says why"}
@@ -121,7 +122,6 @@ func runInside(t *testing.T, name string, body func(c *Cluster)) {
 	})
 	atomic.StoreInt32(&isInBody, 1)
 	defer func() {
-		atomic.StoreInt32(&isInBody, 0)
 		if problem := recover(); problem != nil {
 			t.Fatalf("panic: %v\n%s", problem, debug.Stack())
 		}
@@ -167,6 +167,8 @@ func runOutside(t *testing.T, name string, options Fields) (result testOutcome, 
 	defer runtime.UnlockOSThread()
 	var printed bytes.Buffer
 	command := exec.Command(program, "own-test", string(request))
+	// The recorders inside cannot see this process.
+	command.Env = append(os.Environ(), "LABRYS_TEST_RUN="+thisRun())
 	command.Stdout = &printed
 	live, err := command.StderrPipe()
 	if err != nil {

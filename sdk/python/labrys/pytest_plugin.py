@@ -20,6 +20,7 @@ import pytest
 
 from .checking import Error, _program
 from .cluster import PROTOCOL, Cluster
+from .parts import this_run
 
 SOCKET = os.environ.get("LABRYS_CONTROL")
 """Set only in the inner pytest."""
@@ -29,9 +30,6 @@ _STDERR = pytest.StashKey[int]()
 
 _parsers: list[pytest.Parser] = []
 """The last one knows the defaults of this session's options."""
-
-_HAS_CLUSTER = pytest.StashKey[bool]()
-"""Set once the test in the inner pytest has got its cluster."""
 
 # These options choose tests and report on them, which is the job of the outer pytest. Leaving them out also keeps the inner one the
 # same however a test was selected, so that a failing seed fails again. `-k` and `-m` are passed on, because hooks skip tests by them.
@@ -88,7 +86,6 @@ def cluster(request: pytest.FixtureRequest) -> Cluster:
     if not SOCKET:
         pytest.fail('the fixture `cluster` needs a system. Add @pytest.mark.labrys(system="...") to the test', pytrace=False)
     cluster = Cluster(_exchange)
-    request.config.stash[_HAS_CLUSTER] = True
     # Shows where a test hangs, before Labrys kills it.
     faulthandler.dump_traceback_later(cluster._time_limit * 0.7, file=request.config.stash[_STDERR])
     return cluster
@@ -101,11 +98,20 @@ class _Inner:
         self._reports: list[dict[str, Any]] = []
         self._failure: dict[str, str] | None = None
         self._exit_reason: str | None = None
+        self._skipping_fixture: str | None = None
+        self._has_skip_decorator = False
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_fixture_setup(self, fixturedef: Any) -> Iterator[None]:
+        outcome: Any = yield
+        if outcome.excinfo is not None and self._skipping_fixture is None:  # It is read only if the set-up ends as skipped.
+            self._skipping_fixture = fixturedef.argname
 
     @pytest.hookimpl(hookwrapper=True, tryfirst=True)
     def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> Iterator[None]:
         outcome: Any = yield
         report = outcome.get_result()
+        self._has_skip_decorator = _has_skip_decorator(item)
         if report.failed and self._failure is None:
             raised = call.excinfo
             message = str(report.longrepr if raised is None else raised.exconly(tryshort=True))
@@ -150,7 +156,8 @@ class _Inner:
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
 
     def _finish(self) -> None:
-        report = {"reports": self._reports, "exit_reason": self._exit_reason, "has_cluster": _HAS_CLUSTER in self._config.stash}
+        report: dict[str, Any] = {"reports": self._reports, "exit_reason": self._exit_reason}
+        report.update(skipping_fixture=self._skipping_fixture, has_skip_decorator=self._has_skip_decorator)
         _exchange({"call": "finish", "failure": self._failure, "report": json.loads(json.dumps(report, default=repr))})
 
 
@@ -194,8 +201,9 @@ def _reports_of(item: pytest.Item) -> tuple[list[pytest.TestReport], str | None]
     if all(report.passed and report.when != "call" for report in reports):
         message = result["message"] or "labrys: the test has not run to its end on the cluster"
         return _without_test(item, "failed", "\n".join(filter(None, [message, result["output"]]))), None
-    if result["passed"] and reports[0].skipped and not inner["has_cluster"] and not _is_skipped_here(item):
-        reason = reports[0].longrepr[2] if isinstance(reports[0].longrepr, tuple) else reports[0].longrepr
+    skipped = next((report for report in reports if report.skipped), None)
+    if result["passed"] and skipped is not None and _is_skipped_only_inside(item, skipped, inner):
+        reason = skipped.longrepr[2] if isinstance(skipped.longrepr, tuple) else skipped.longrepr
         advice = "If that depends on a variable, name it in the description's `pass-environment`"
         return _without_test(item, "failed", f"labrys: the test has not run, because it is skipped only on the cluster ({reason}). {advice}"), None
     return _with_findings(reports, result), None
@@ -219,11 +227,43 @@ def _restored(item: pytest.Item, data: dict[str, Any]) -> pytest.TestReport:
     return report
 
 
-def _is_skipped_here(item: pytest.Item) -> bool:
-    """Returns whether a hook or a fixture skips the test in this pytest too. Its set-up ends at the fixture `cluster` at the latest."""
+def _is_skipped_only_inside(item: pytest.Item, skipped: pytest.TestReport, inner: dict[str, Any]) -> bool:
+    """Returns whether the inner pytest has skipped a test that this one would run."""
+    if inner["has_skip_decorator"]:
+        return not _has_skip_decorator(item)
+    needing_cluster = _fixtures_needing_cluster(item)
+    # Code that has the cluster cannot run here, and may have its reasons from there.
+    if skipped.when != "setup" or inner["skipping_fixture"] in needing_cluster:
+        return False
+    return not _is_skipped_here(item, needing_cluster)
+
+
+def _has_skip_decorator(item: pytest.Item) -> bool:
+    """Returns whether a decorator of `unittest` skips the test. Those leave no mark."""
+    return any(getattr(getattr(item, owner, None), "__unittest_skip__", False) for owner in ("obj", "cls"))
+
+
+def _fixtures_needing_cluster(item: Any) -> set[str]:
+    """Returns `cluster`, and the fixtures of a test that request it directly or through others."""
+    needing = {"cluster"}
+    fixtures = item._fixtureinfo.name2fixturedefs
+    while True:
+        found = {name for name, definitions in fixtures.items() if any(needing.intersection(one.argnames) for one in definitions)}
+        if found <= needing:
+            return needing
+        needing |= found
+
+
+def _is_skipped_here(item: Any, left_out: set[str]) -> bool:
+    """Returns whether a hook, or a fixture that is not left out, skips the test in this pytest too."""
     from _pytest.runner import call_and_report
 
-    return call_and_report(item, "setup", log=False).skipped
+    names = item.fixturenames
+    item.fixturenames = [name for name in names if name not in left_out]
+    try:
+        return call_and_report(item, "setup", log=False).skipped
+    finally:
+        item.fixturenames = names
 
 
 def _with_findings(reports: list[Any], result: dict[str, Any]) -> list[pytest.TestReport]:
@@ -257,6 +297,7 @@ def _run(item: pytest.Item) -> dict[str, Any]:
     switches = {"LABRYS_SIM": "1" if config.option.labrys_sim else None}
     switches.update(LABRYS_SEEDS=config.option.labrys_seeds, LABRYS_SEED=config.option.labrys_seed)
     environment = {**os.environ, **{name: value for name, value in switches.items() if value is not None}}
+    environment["LABRYS_TEST_RUN"] = this_run()  # The recorders inside cannot see this process.
     # `-s` must not change the course of a simulated test.
     capture_method = config.option.capture if environment.get("LABRYS_SIM", "") in ("", "0") else "fd"
     expressions = {"-k": config.option.keyword, "-m": config.option.markexpr}

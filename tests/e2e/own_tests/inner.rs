@@ -29,13 +29,18 @@ fn check_rows(rows: &[Row], runner: impl Fn(&str) -> Command) {
 fn pytest_reports_what_has_happened_inside() {
     let project = Project::new(Language::Python);
     let ran: &[&str] = &["AssertionError: <ran>", "1 failed"];
-    let rows: [Row; 9] = [
+    let rows: [Row; 14] = [
         ("clients", true, &["1 passed"]),
         ("marked", false, ran),
         ("deselected", false, ran),
         ("slow -m slow", false, &["AssertionError: <ran>", "::test_slow -m slow"]),
         ("skipped -rs", true, &["<not today>", "1 skipped"]),
         ("skipped_inside", false, &["the test has not run", "<no variable>"]),
+        ("skipped_after_cluster", false, &["the test has not run", "<no variable>"]),
+        ("skipped_by_decorator", false, &["the test has not run", "<no variable>"]),
+        ("skipped_everywhere -rs", true, &["<not today>", "1 skipped"]),
+        ("skipped_by_cluster -rs", true, &["<too small>", "1 skipped"]),
+        ("own_file", true, &["2 passed"]),
         ("unfinished", false, NOT_RUN),
         ("erased[process]", false, ran),
         ("erased[session]", false, ran),
@@ -51,12 +56,13 @@ fn pytest_reports_what_has_happened_inside() {
 #[test]
 fn go_test_reports_what_has_happened_inside() {
     let project = Project::new(Language::Go);
-    let rows: [Row; 5] = [
+    let rows: [Row; 6] = [
         ("clients", true, &["--- PASS"]),
         ("skipped_inside", false, NOT_RUN),
         ("unfinished", false, &["has not reached this call"]),
         ("erased", false, &["repeat  "]),
         ("nested", false, &["cannot be called inside another"]),
+        ("parallel_nested", false, &["cannot be called inside another"]),
     ];
     check_rows(&rows, |scenario| project.runner(&format!("inner_{scenario}")));
 }

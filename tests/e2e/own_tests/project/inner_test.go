@@ -60,6 +60,15 @@ func TestInnerSkippedInside(t *testing.T) {
 	onKV(t, func(c *labrys.Cluster) {})
 }
 
+func TestInnerParallelNested(t *testing.T) {
+	onKV(t, func(c *labrys.Cluster) {
+		t.Run("subtest", func(t *testing.T) {
+			t.Parallel()
+			onKV(t, func(c *labrys.Cluster) {})
+		})
+	})
+}
+
 func TestInnerNested(t *testing.T) {
 	onKV(t, func(c *labrys.Cluster) { onKV(t, func(c *labrys.Cluster) {}) })
 }

@@ -3,8 +3,11 @@
 import multiprocessing
 import os
 import threading
+import unittest
 
 import pytest
+
+from labrys import History
 
 pytestmark = pytest.mark.labrys(system="./kv", nodes=1)
 
@@ -76,6 +79,44 @@ def test_skipped_inside(skips_inside, cluster):
 
 def test_skipped(skips, cluster):
     pass
+
+
+def test_skipped_after_cluster(cluster, skips_inside):
+    pass
+
+
+@unittest.skipUnless("LABRYS_CONTROL" not in os.environ, "<no variable>")
+def test_skipped_by_decorator(cluster):
+    pass
+
+
+@pytest.fixture
+def nodes(cluster):
+    return cluster.nodes
+
+
+def test_skipped_everywhere(nodes, skips):
+    pass
+
+
+@pytest.fixture
+def large(nodes):
+    if len(nodes) < 3:
+        pytest.skip("<too small>")
+
+
+def test_skipped_by_cluster(large):
+    pass
+
+
+@pytest.mark.parametrize("part", [1, 2])
+def test_own_file(cluster, part):
+    history = History("history.jsonl")
+    with history.operation("write", "k", part):
+        pass
+    with history.operation("read", "k") as read:
+        read.result = part
+    assert history.part >= part  # Each seed adds one.
 
 
 def test_unfinished(cluster):
