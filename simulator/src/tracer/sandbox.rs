@@ -154,10 +154,12 @@ fn in_sandbox<T>(
         }
     }
     let overlays = (files == Files::Real).then(|| Overlays::open(config));
-    mount_file_systems(config)
+    let views = Views::of(config);
+    mount_file_systems(config, &views)
         .doing("mounting the file systems (Linux 5.12 or later is needed)")?;
     if let Some(overlays) = overlays {
         overlays.mount();
+        views.show_overlays();
     }
     // An overlay that came later would show Go the results of tests again.
     mount_caches(config).doing("mounting the caches")?;
@@ -272,6 +274,15 @@ impl Views {
         views
     }
 
+    /// Makes the user's files at their fixed paths as writable as they are at their real ones.
+    fn show_overlays(&self) {
+        let ancestors = Path::new(places::MOVED).join("_");
+        for (inside, real) in self.mounts.iter().filter(|(path, _)| path.starts_with(&ancestors)) {
+            // A file that has got no overlay stays as in the simulator.
+            let _ = rustix::mount::mount_bind_recursive(real, inside);
+        }
+    }
+
     /// Adds the entries of the ancestors of the user's directory. An entry that the run is not
     /// known to need gets a symbolic link instead of a mount, because it may be on a file server.
     fn add_ancestors(&mut self, here: &Path, visible: &[PathBuf]) {
@@ -298,9 +309,8 @@ impl Views {
     }
 }
 
-fn mount_file_systems(config: &Config) -> io::Result<()> {
+fn mount_file_systems(config: &Config, views: &Views) -> io::Result<()> {
     sys::make_mounts_read_only()?;
-    let views = Views::of(config);
     let whole_copy = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
         | OpenTreeFlags::AT_RECURSIVE;

@@ -97,8 +97,8 @@ pub fn run(mut arguments: Arguments) -> Outcome {
     let (config, _) = request.configure().map_err(Failure::usage)?;
     if config.sweep == Sweep::WHOLE {
         return Err(Failure::usage(anyhow::anyhow!(
-            "nothing to shrink: each violation that a sweep finds has a run of its own, with at \
-             most one fault. `labrys report` of their common directory lists those runs"
+            "nothing to shrink in a whole sweep. If it has found a violation, its verdict names a \
+             run that has only the one fault"
         )));
     }
     if config.sweep != Sweep::OFF {

@@ -259,7 +259,13 @@ impl Search<'_> {
             } else {
                 child(directory, StoredRun::HISTORY)
             };
-            self.found.push(Found::single(history, Origin::Labrys(run)));
+            let is_follow_up = run.follow_up()?.is_some();
+            let mut found = Found::single(history, Origin::Labrys(run));
+            // The history by itself may be valid where the whole is not.
+            if is_follow_up {
+                found.names = vec![directory.name.clone()];
+            }
+            self.found.push(found);
             return Ok(());
         }
         let mut entries = entries(directory)?;

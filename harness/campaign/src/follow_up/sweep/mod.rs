@@ -658,7 +658,11 @@ impl Sweeper<'_> {
             (Some(run), why) => {
                 let (kind, why) = why.unwrap_or((UnknownKind::Suspect, "not all have passed"));
                 let validity = run.validity_or_unknown().max(Validity::Unknown(kind));
-                (validity, format!("{swept}; {why}. Another run is {run}"))
+                let name = run.run_directory.as_deref().and_then(|path| path.file_name());
+                let name = name.map_or("Another run".to_owned(), |name| {
+                    format!("The run ../{}", name.display())
+                });
+                (validity, format!("{swept}; {why}. {name} is {run}"))
             }
             (None, Some((kind, why))) if state.has_points => {
                 (Validity::Unknown(kind), format!("{swept}; {why}"))

@@ -149,15 +149,14 @@ pub fn completed(mut variables: Variables, system: &System) -> Vec<(String, Stri
 /// clients and commands.
 pub fn with_those_of_user(completed: Vec<(String, String)>) -> Vec<(String, String)> {
     let mut variables: Variables = completed.into_iter().collect();
+    variables.retain(|name, _| !LOCALE.contains(&name.as_str()));
     for (name, value) in std::env::vars_os() {
         let (Ok(name), Ok(value)) = (name.into_string(), value.into_string()) else { continue };
         // Ours name files that the sandbox has moved.
         if name.starts_with(environment::OWN_PREFIX) {
             continue;
         }
-        if LOCALE.contains(&name.as_str()) || !variables.contains_key(&name) {
-            variables.insert(name, value);
-        }
+        variables.entry(name).or_insert(value);
     }
     variables.into_iter().collect()
 }
