@@ -134,26 +134,46 @@ func thisRun() string {
 	if process == nil {
 		return fmt.Sprint("0 ", os.Getpid(), " ", loadedAt.UnixNano())
 	}
-	return outermostRunner(process).name
+	if runner := nearestRunner(process); runner != nil {
+		process = runner
+	}
+	for {
+		parent := describeProcess(process.parent)
+		if parent == nil || parent.program != process.program {
+			return process.name
+		}
+		process = parent
+	}
 }
 
-// The programs that run tests. A JVM is not among them, because editors, CI agents and Gradle's daemon outlive a run.
-var runnerProgram = regexp.MustCompile(`^((python|pypy)[0-9.]*t?|Python|node|nodejs|go)$`)
+// Test runners set these for their tests, and so for all that a test starts.
+var marks = []string{"PYTEST_CURRENT_TEST", "NODE_TEST_CONTEXT", "JEST_WORKER_ID", "VITEST"}
 
-// outermostRunner returns the outermost ancestor that may run tests, or else process. An interactive shell gives each command a process
-// group.
-func outermostRunner(process *systemProcess) *systemProcess {
-	outermost := process
-	for parent := describeProcess(process.parent); parent != nil; process, parent = parent, describeProcess(parent.parent) {
-		isWorker := process == outermost && parent.program == process.program
-		if !isWorker && parent.group != process.group {
-			break
-		}
-		if isWorker || runnerProgram.MatchString(filepath.Base(parent.program)) {
-			outermost = parent
+// nearestRunner returns the first of process and its ancestors that is `go`, or has set a mark.
+func nearestRunner(process *systemProcess) *systemProcess {
+	for process != nil && filepath.Base(process.program) != "go" && !hasSetMark(process.pid) {
+		process = describeProcess(process.parent)
+	}
+	return process
+}
+
+// hasSetMark reports whether that process began with other marks than this one has now.
+func hasSetMark(pid int) bool {
+	entries, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
+	if err != nil {
+		return false
+	}
+	initial := map[string]string{}
+	for _, entry := range strings.Split(string(entries), "\x00") {
+		name, value, _ := strings.Cut(entry, "=")
+		initial[name] = value
+	}
+	for _, name := range marks {
+		if initial[name] != os.Getenv(name) {
+			return true
 		}
 	}
-	return outermost
+	return false
 }
 
 func isRunning(run string) bool {
@@ -164,9 +184,9 @@ func isRunning(run string) bool {
 }
 
 type systemProcess struct {
+	pid     int
 	name    string // Its ID and its start, because an ID alone may be used again.
 	parent  int
-	group   string
 	program string
 }
 
@@ -175,9 +195,9 @@ func describeProcess(pid int) *systemProcess {
 	if pid == 0 {
 		return nil
 	}
-	described := func(start, parent, group, program string) *systemProcess {
+	described := func(start, parent, program string) *systemProcess {
 		parentID, _ := strconv.Atoi(parent)
-		return &systemProcess{fmt.Sprint(pid, " ", start), parentID, group, program}
+		return &systemProcess{pid, fmt.Sprint(pid, " ", start), parentID, program}
 	}
 	if _, err := os.Stat("/proc/self"); err == nil {
 		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -186,16 +206,16 @@ func describeProcess(pid int) *systemProcess {
 		if err != nil || len(fields) < 20 {
 			return nil
 		}
-		return described(fields[19], fields[1], fields[2], program)
+		return described(fields[19], fields[1], program)
 	}
-	ps := exec.Command("ps", "-o", "ppid=", "-o", "pgid=", "-o", "lstart=", "-o", "comm=", "-p", strconv.Itoa(pid))
+	ps := exec.Command("ps", "-o", "ppid=", "-o", "lstart=", "-o", "comm=", "-p", strconv.Itoa(pid))
 	ps.Env = append(os.Environ(), "LC_ALL=C")
 	printed, _ := ps.Output()
 	words := strings.Fields(string(printed))
-	if len(words) < 8 {
+	if len(words) < 7 {
 		return nil
 	}
-	return described(strings.Join(words[2:7], " "), words[0], words[1], filepath.Base(words[len(words)-1]))
+	return described(strings.Join(words[1:6], " "), words[0], filepath.Base(words[len(words)-1]))
 }
 
 // Fields are the extra fields of an invocation. The field "process" names the client; by default, Labrys assigns numbers.

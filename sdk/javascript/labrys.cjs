@@ -14,8 +14,8 @@ const LOCK_ATTEMPTS = 2000;
 const LOCK_PAUSE_MS = 5;
 const LOADED_AT = Date.now();
 
-// The programs that run tests. A JVM is not among them, because editors, CI agents and Gradle's daemon outlive a run.
-const RUNNER = /^((python|pypy)[0-9.]*t?|Python|node|nodejs|go)$/;
+// Test runners set these for their tests, and so for all that a test starts.
+const MARKS = ["PYTEST_CURRENT_TEST", "NODE_TEST_CONTEXT", "JEST_WORKER_ID", "VITEST"];
 
 // How many recorders this process has created for each pipe or device. Test runners such as Jest load this module again for each test
 // file, with new globals, but all of those share `fs`.
@@ -169,20 +169,30 @@ function thisRun() {
   if (process.env.LABRYS_TEST_RUN) return process.env.LABRYS_TEST_RUN;
   if (process.env.LABRYS_HISTORIES) return `0 ${process.env.LABRYS_HISTORIES}`;
   const current = describeProcess(process.pid);
-  return current ? outermostRunner(current).name : `0 ${process.pid} ${performance.timeOrigin}`;
+  if (!current) return `0 ${process.pid} ${performance.timeOrigin}`;
+  let runner = nearestRunner(current) ?? current;
+  for (let parent = describeProcess(runner.parent); parent?.program === runner.program; parent = describeProcess(runner.parent)) {
+    runner = parent;
+  }
+  return runner.name;
 }
 
-// Returns the outermost ancestor that may run tests, or else `current`. An interactive shell gives each command a process group.
-function outermostRunner(current) {
+// Returns the first of `current` and its ancestors that is `go`, or has set a mark.
+function nearestRunner(current) {
   let runner = current;
-  let child = current;
-  for (let parent = describeProcess(child.parent); parent; parent = describeProcess(child.parent)) {
-    const isWorker = child === runner && parent.program === child.program;
-    if (!isWorker && parent.group !== child.group) break;
-    if (isWorker || RUNNER.test(basename(parent.program))) runner = parent;
-    child = parent;
-  }
+  while (runner && basename(runner.program) !== "go" && !hasSetMark(runner.pid)) runner = describeProcess(runner.parent);
   return runner;
+}
+
+// Returns whether that process began with other marks than this one has now.
+function hasSetMark(pid) {
+  try {
+    const entries = fs.readFileSync(`/proc/${pid}/environ`, "utf8").split("\0");
+    const initial = (name) => entries.find((entry) => entry.startsWith(`${name}=`))?.slice(name.length + 1);
+    return MARKS.some((name) => initial(name) !== process.env[name]);
+  } catch {
+    return false;
+  }
 }
 
 // Returns nothing if the process has ended, or if that cannot be found out. The name has its start, because an ID may be used again.
@@ -192,12 +202,12 @@ function describeProcess(pid) {
     if (fs.existsSync("/proc/self")) {
       const stat = fs.readFileSync(`/proc/${pid}/stat`, "utf8");
       const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" "); // From the third on; see proc(5).
-      return { name: `${pid} ${fields[19]}`, parent: Number(fields[1]), group: fields[2], program: fs.readlinkSync(`/proc/${pid}/exe`) };
+      return { pid, name: `${pid} ${fields[19]}`, parent: Number(fields[1]), program: fs.readlinkSync(`/proc/${pid}/exe`) };
     }
-    const columns = ["-o", "ppid=", "-o", "pgid=", "-o", "lstart=", "-o", "comm=", "-p", String(pid)];
+    const columns = ["-o", "ppid=", "-o", "lstart=", "-o", "comm=", "-p", String(pid)];
     const printed = require("node:child_process").execFileSync("ps", columns, { encoding: "utf8", env: { ...process.env, LC_ALL: "C" } });
     const words = printed.trim().split(/\s+/);
-    return { name: `${pid} ${words.slice(2, 7).join(" ")}`, parent: Number(words[0]), group: words[1], program: basename(words.at(-1)) };
+    return { pid, name: `${pid} ${words.slice(1, 6).join(" ")}`, parent: Number(words[0]), program: basename(words.at(-1)) };
   } catch {
     return undefined;
   }

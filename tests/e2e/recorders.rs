@@ -5,7 +5,6 @@
 //! refuse each of those files, since it lacks something that happened.
 
 use std::fs;
-use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
@@ -38,8 +37,6 @@ const REFUSED_WITHOUT_TYPES: [&str; 2] = ["misspelt-attribute", "result-of-a-fai
 /// libraries.
 fn run(directory: &Path, line: &str) {
     let mut shell = Command::new("sh");
-    // As an interactive shell does, so that whatever runs this test is not the recorders' run.
-    shell.process_group(0);
     shell.args(["-c", line]).current_dir(directory).env("SDK", root().join("sdk"));
     finish(shell.env("PATH", path_with_labrys()).env("PYTHONDONTWRITEBYTECODE", "1"))
         .expect_code(0);
@@ -161,17 +158,15 @@ fn javascript_keeps_what_other_processes_of_the_run_have_recorded() {
     }
 }
 
-#[requires("python3", "node", "javac")]
+#[requires("python3", "pytest-3", "node", "javac")]
 #[test]
 fn clients_that_one_run_starts_in_turn_keep_each_others_parts() {
     let set_up = "javac -d . $SDK/java/labrys/History.java $WORKERS/Workers.java && \
                   cp $WORKERS/workers.cjs a.test.cjs && cp $WORKERS/workers.py . && \
-                  echo 'node a.test.cjs; python3 workers.py 2; java Workers 2' > clients";
-    for runner in [
-        r#"python3 -c 'import os; os.system("sh clients")'"#,
-        r#"node -e 'child_process.execSync("sh clients")'"#,
-        "LABRYS_TEST_RUN=run-$$ sh clients",
-    ] {
+                  echo 'node a.test.cjs; python3 workers.py 2; java Workers 2' > clients && \
+                  echo 'def test(): assert not __import__(\"os\").system(\"sh clients\")' > t.py && \
+                  echo 'require(\"child_process\").execSync(\"sh clients\")' > t.cjs";
+    for runner in ["pytest-3 -q t.py", "node --test t.cjs", "LABRYS_TEST_RUN=run-$$ sh clients"] {
         keeps_all_parts_of_one_run(set_up, &format!("PYTHONPATH=$SDK/python {runner}"));
     }
 }

@@ -176,8 +176,8 @@ public final class History {
         /** A recorder holds the lock for some milliseconds. After 10 s, it must have been killed. */
         private static final int LOCK_ATTEMPTS = 2000;
         private static final long LOCK_PAUSE_NS = 5_000_000;
-        /** The other programs that run tests. Not every JVM counts, because editors, CI agents and Gradle's daemon outlive a run. */
-        private static final Pattern RUNNER = Pattern.compile(".*/((python|pypy)[0-9.]*t?|Python|node|nodejs|go)");
+        /** Test runners set these for their tests, and so for all that a test starts. */
+        private static final List<String> MARKS = List.of("PYTEST_CURRENT_TEST", "NODE_TEST_CONTEXT", "JEST_WORKER_ID", "VITEST");
         /** For pipes and the like, which keep nothing. */
         private static final Map<Path, Integer> OF_DEVICE = new HashMap<>();
 
@@ -224,36 +224,50 @@ public final class History {
             if (directory != null) return "0 " + directory;
             // Gradle's daemon serves many runs.
             if (System.getProperty("org.gradle.test.worker") != null) return nameOf(ProcessHandle.current());
-            return nameOf(outermostRunner(outermostJvm()));
+            return nameOf(nearestRunner().map(Parts::outermostOf).orElseGet(Parts::outermostJvm));
         }
 
-        /** Returns the outermost ancestor that may run tests, or else jvm. An interactive shell gives each command a process group. */
-        private static ProcessHandle outermostRunner(ProcessHandle jvm) {
-            ProcessHandle runner = jvm;
-            Optional<String> group = groupOf(jvm);
-            Optional<ProcessHandle> parent = jvm.parent();
-            while (group.isPresent() && parent.flatMap(Parts::groupOf).equals(group)) {
-                if (parent.get().info().command().filter(RUNNER.asMatchPredicate()).isPresent()) runner = parent.get();
-                parent = parent.get().parent();
+        /** Returns the nearest ancestor that is `go`, or has set a mark. */
+        private static Optional<ProcessHandle> nearestRunner() {
+            Optional<ProcessHandle> process = ProcessHandle.current().parent();
+            while (process.isPresent() && !process.get().info().command().orElse("").endsWith("/go") && !hasSetMark(process.get())) {
+                process = process.get().parent();
             }
-            return runner;
+            return process;
+        }
+
+        /** Returns whether that process began with other marks than this one has. */
+        private static boolean hasSetMark(ProcessHandle process) {
+            Map<String, String> initial = new HashMap<>();
+            try {
+                byte[] entries = Files.readAllBytes(Path.of("/proc/" + process.pid() + "/environ"));
+                for (String entry : new String(entries, StandardCharsets.UTF_8).split("\0")) {
+                    String[] pair = entry.split("=", 2);
+                    if (pair.length == 2) initial.put(pair[0], pair[1]);
+                }
+            } catch (IOException unreadable) {
+                return false;
+            }
+            return MARKS.stream().anyMatch(name -> !initial.getOrDefault(name, "").equals(System.getenv().getOrDefault(name, "")));
         }
 
         /** Returns the outermost process of this program, such as the Maven that has forked it. */
         private static ProcessHandle outermostJvm() {
-            ProcessHandle outermost = ProcessHandle.current();
-            Optional<ProcessHandle> parent = outermost.parent();
+            ProcessHandle current = ProcessHandle.current();
             if (System.getProperty("sun.java.command", "").matches("(?s).*(surefirebooter|surefire\\.booter).*")) {
                 // Maven starts a fork through a shell, and may itself run on another JDK.
+                Optional<ProcessHandle> parent = current.parent();
                 if (parent.filter(Parts::isJava).isEmpty()) parent = parent.flatMap(ProcessHandle::parent);
-                return parent.filter(Parts::isJava).orElse(outermost);
+                return parent.filter(Parts::isJava).orElse(current);
             }
-            Optional<String> program = outermost.info().command();
-            while (program.isPresent() && parent.isPresent() && parent.get().info().command().equals(program)) {
-                outermost = parent.get();
-                parent = outermost.parent();
-            }
-            return outermost;
+            return outermostOf(current);
+        }
+
+        /** Returns the outermost process of the same program, with no other in between. */
+        private static ProcessHandle outermostOf(ProcessHandle process) {
+            Optional<String> program = process.info().command();
+            Optional<ProcessHandle> parent = process.parent().filter(other -> program.isPresent() && other.info().command().equals(program));
+            return parent.map(Parts::outermostOf).orElse(process);
         }
 
         private static boolean isJava(ProcessHandle process) {
@@ -269,21 +283,12 @@ public final class History {
 
         /** Returns the ID and the start of a process, because an ID alone may be used again. */
         private static String nameOf(ProcessHandle process) {
-            Optional<String> start = statusOf(process).map(fields -> fields[19]);
-            return process.pid() + " " + start.or(() -> process.info().startInstant().map(Object::toString)).orElse("");
-        }
-
-        private static Optional<String> groupOf(ProcessHandle process) {
-            return statusOf(process).map(fields -> fields[2]);
-        }
-
-        /** Returns the fields of /proc/PID/stat from the third on; see proc(5). */
-        private static Optional<String[]> statusOf(ProcessHandle process) {
             try {
                 String stat = new String(Files.readAllBytes(Path.of("/proc/" + process.pid() + "/stat")), StandardCharsets.ISO_8859_1);
-                return Optional.of(stat.substring(stat.lastIndexOf(')') + 2).split(" "));
+                String[] fields = stat.substring(stat.lastIndexOf(')') + 2).split(" "); // From the third on; see proc(5).
+                return process.pid() + " " + fields[19];
             } catch (IOException notLinux) {
-                return Optional.empty();
+                return process.pid() + " " + process.info().startInstant().map(Object::toString).orElse("");
             }
         }
     }

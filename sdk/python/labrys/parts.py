@@ -9,15 +9,14 @@ from __future__ import annotations
 import contextlib
 import itertools
 import os
-import re
 import time
 
 # A recorder holds the lock for some milliseconds. After 10 s, it must have been killed.
 _LOCK_ATTEMPTS = 2000
 _LOCK_PAUSE_S = 0.005
 
-# The programs that run tests. A JVM is not among them, because editors, CI agents and Gradle's daemon outlive a run.
-_RUNNER = r"(python|pypy)[0-9.]*t?|Python|node|nodejs|go"
+# Test runners set these for their tests, and so for all that a test starts.
+_MARKS = ("PYTEST_CURRENT_TEST", "NODE_TEST_CONTEXT", "JEST_WORKER_ID", "VITEST")
 
 _LOADED_AT = time.time()
 _parts_of_device: dict[str, itertools.count[int]] = {}  # For pipes and the like, which keep nothing.
@@ -63,20 +62,27 @@ def this_run() -> str:
     process = _describe(os.getpid())
     if process is None:
         return f"0 {os.getpid()} {_LOADED_AT}"
-    return _outermost_runner(process).name
+    runner = _nearest_runner(process) or process
+    while (parent := _describe(runner.parent)) is not None and parent.program == runner.program:
+        runner = parent
+    return runner.name
 
 
-def _outermost_runner(process: _Process) -> _Process:
-    """Returns the outermost ancestor that may run tests, or else `process`. An interactive shell gives each command a process group."""
-    runner = process
-    while (parent := _describe(process.parent)) is not None:
-        is_worker = process is runner and parent.program == process.program
-        if not is_worker and parent.group != process.group:
-            break
-        if is_worker or re.fullmatch(_RUNNER, os.path.basename(parent.program)):
-            runner = parent
-        process = parent
-    return runner
+def _nearest_runner(process: _Process | None) -> _Process | None:
+    """Returns the first of `process` and its ancestors that is `go`, or has set a mark."""
+    while process is not None and os.path.basename(process.program) != "go" and not _has_set_mark(process.pid):
+        process = _describe(process.parent)
+    return process
+
+
+def _has_set_mark(pid: int) -> bool:
+    """Returns whether that process began with other marks than this one has now."""
+    try:
+        with open(f"/proc/{pid}/environ", "rb") as file:
+            initial = dict(entry.partition("=")[::2] for entry in os.fsdecode(file.read()).split("\0"))
+    except OSError:
+        return False
+    return any(initial.get(name) != os.environ.get(name) for name in _MARKS)
 
 
 def _is_running(run: str) -> bool:
@@ -86,10 +92,10 @@ def _is_running(run: str) -> bool:
 
 
 class _Process:
-    def __init__(self, pid: int, start: str, parent: str, group: str, program: str) -> None:
+    def __init__(self, pid: int, start: str, parent: str, program: str) -> None:
+        self.pid = pid
         self.name = f"{pid} {start}"  # An ID alone may be used again.
         self.parent = int(parent)
-        self.group = group
         self.program = program
 
 
@@ -101,11 +107,11 @@ def _describe(pid: int) -> _Process | None:
         if os.path.isdir("/proc/self"):
             with open(f"/proc/{pid}/stat", "rb") as stat:
                 fields = stat.read().rpartition(b")")[2].decode().split()  # From the third on; see proc(5).
-            return _Process(pid, fields[19], fields[1], fields[2], os.readlink(f"/proc/{pid}/exe"))
+            return _Process(pid, fields[19], fields[1], os.readlink(f"/proc/{pid}/exe"))
         import subprocess
 
-        command = ["ps", "-o", "ppid=", "-o", "pgid=", "-o", "lstart=", "-o", "comm=", "-p", str(pid)]
+        command = ["ps", "-o", "ppid=", "-o", "lstart=", "-o", "comm=", "-p", str(pid)]
         words = subprocess.run(command, capture_output=True, text=True, check=False, env={**os.environ, "LC_ALL": "C"}).stdout.split()
-        return _Process(pid, " ".join(words[2:7]), words[0], words[1], os.path.basename(words[-1]))
+        return _Process(pid, " ".join(words[1:6]), words[0], os.path.basename(words[-1]))
     except (OSError, IndexError):
         return None
