@@ -144,6 +144,9 @@ pub trait RegisterProtocol: DeserializeOwned + Send + Sync + 'static {
         false
     }
 
+    /// Whether [`RegisterProtocol::status`] returns a source.
+    const HAS_STATUS: bool = false;
+
     /// Returns a source of the node's status; see [`Protocol::status`].
     fn status(_address: &str, _from: Option<IpAddr>) -> Option<Box<dyn StatusSource>> {
         None
@@ -181,6 +184,10 @@ impl<P: RegisterProtocol> Protocol for Configured<P> {
             nodes.push((address.clone(), Arc::new(protocol)));
         }
         Ok(Arc::new(Clients { nodes }))
+    }
+
+    fn has_status(&self, role: &str) -> bool {
+        P::HAS_STATUS && role.is_empty()
     }
 
     fn status(&self, address: &str, from: Option<IpAddr>) -> Option<Box<dyn StatusSource>> {

@@ -14,7 +14,7 @@ use labrys_checker::{ModelId, is_path};
 use labrys_config::inventory::Machine;
 use labrys_config::{ClockMechanism, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, invalid};
 use labrys_faults::plan::FaultKind;
-use labrys_faults::types::{Condition, Family, Fault, Trigger, TriggerEvent};
+use labrys_faults::types::{Condition, Family, Fault, Trigger, TriggerEvent, sequence_groups};
 use labrys_host::NodeCommandName;
 use labrys_testbed::image;
 
@@ -293,10 +293,25 @@ impl System {
 
     /// Returns whether the protocol or `leads` tells which node leads.
     pub fn knows_leaders(&self) -> bool {
-        self.description.members(1).iter().any(|member| {
-            member.description.leads.is_some()
-                || self.protocol.as_ref().is_some_and(|protocol| protocol.has_status(&member.role))
-        })
+        self.description.members(1).iter().any(|member| self.knows_leaders_of(&member.role))
+    }
+
+    /// Like [`System::knows_leaders`], for one role. That is empty in a system without roles.
+    pub fn knows_leaders_of(&self, role: &str) -> bool {
+        let mut members = self.description.members(1).into_iter();
+        members.any(|member| member.role == role && member.description.leads.is_some())
+            || self.protocol.as_ref().is_some_and(|protocol| protocol.has_status(role))
+    }
+
+    /// Returns whether it can tell who leads a group that has a majority without its leader, in a
+    /// cluster of so many `nodes`.
+    pub fn can_hand_over(&self, nodes: usize) -> bool {
+        if self.description.roles.is_empty() {
+            return nodes >= 3 && self.knows_leaders();
+        }
+        let names = vec![String::new(); self.description.members(0).len()];
+        let groups = self.description.groups(&names);
+        sequence_groups(&groups).iter().any(|group| self.knows_leaders_of(&group.role))
     }
 
     /// Returns the message for something that needs [`System::knows_leaders`].

@@ -89,6 +89,8 @@ impl RegisterProtocol for Etcd {
         })
     }
 
+    const HAS_STATUS: bool = true;
+
     fn status(address: &str, from: Option<IpAddr>) -> Option<Box<dyn StatusSource>> {
         Some(Box::new(Source { address: address.to_owned(), from, client: None }))
     }
