@@ -28,6 +28,7 @@ mod fixes;
 mod floods;
 mod follow_ups;
 mod gate;
+mod handovers;
 mod hostile;
 mod hosts;
 mod images;

@@ -137,7 +137,7 @@ impl Tester {
         };
         let directory = Mutex::new(None);
         let listener = |message| {
-            if let Message::Began(_, path) = &message {
+            if let Message::Began(_, path, _) = &message {
                 *lock(&directory) = Some(path.clone());
             }
             (caller.listener)(message);

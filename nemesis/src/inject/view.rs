@@ -45,15 +45,21 @@ impl View {
     /// If `sequence_groups` returns any groups, one of them is chosen at random, and the result is
     /// the leader of that group. Otherwise the result is the leader of the cluster. If no leader is
     /// known, the result is a random node of that group or cluster.
-    pub(super) fn leader_for_sequence(&self, rng: &mut Rng) -> usize {
+    ///
+    /// The leader of the `last` sequence counts only if no other node leads. It may not have
+    /// noticed yet that it was replaced.
+    pub(super) fn leader_for_sequence(&self, last: Option<&str>, rng: &mut Rng) -> usize {
         let group = sequence_groups(&self.groups)
             .choose(rng)
             .map(|group| self.positions(group).into_iter().collect::<Vec<_>>());
         let nodes = group.unwrap_or_else(|| (0..self.nodes.len().max(1)).collect());
         let position =
             |name| nodes.iter().copied().find(|position| self.nodes.get(*position) == Some(name));
-        self.leaders
-            .iter()
+        let (stale, others): (Vec<_>, Vec<_>) =
+            self.leaders.iter().partition(|name| Some(name.as_str()) == last);
+        others
+            .into_iter()
+            .chain(stale)
             .find_map(position)
             .unwrap_or_else(|| nodes[rng.random_range(0..nodes.len())])
     }

@@ -178,7 +178,10 @@ impl Counts {
 /// Prints a message of a run.
 pub fn tell(message: Message) {
     match message {
-        Message::Began(seed, directory) => eprintln!("seed {seed}  {}", directory.display()),
+        Message::Began(seed, directory, style) => {
+            let style = style.map(|style| format!("  ({style})")).unwrap_or_default();
+            eprintln!("seed {seed}  {}{style}", directory.display());
+        }
         Message::Progress(line) | Message::Note(line) | Message::Violation(line) => {
             eprintln!("{line}")
         }

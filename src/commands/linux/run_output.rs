@@ -1,5 +1,6 @@
 //! What `labrys test` and `labrys sim` print and write about a single run.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use labrys_catalog::system::System;
@@ -15,6 +16,7 @@ use labrys_recorded::runs::{self, RecordedRun};
 use labrys_reports::{scope, summary};
 use labrys_run::campaign_file::CampaignFile;
 use labrys_run::doctor::missing_families;
+use labrys_run::swarm::Style;
 use labrys_sanitize::shell;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -99,6 +101,7 @@ pub fn print_caveats(runs: &[RunResult], system: &System) {
     );
     print!("{}", scope::line("not covered", &not_covered));
     print!("{}", line_of_trials(runs));
+    print!("{}", line_of_styles(runs));
     let advice = system.description.states.iter().find_map(|(name, state)| {
         let gap = Gap::StatesNotReached { states: vec![name.clone()] }.to_string();
         not_covered.contains(&gap.as_str()).then_some((name, state.needs.as_ref()?))
@@ -106,6 +109,28 @@ pub fn print_caveats(runs: &[RunResult], system: &System) {
     if let Some((name, needs)) = advice {
         println!("next    to reach `{name}`, try {needs}");
     }
+}
+
+/// Returns a line with the styles of the runs, and the changes of leader that they have seen.
+fn line_of_styles(runs: &[RunResult]) -> String {
+    let mut styles: BTreeMap<Style, usize> = BTreeMap::new();
+    let mut leader_changes = None;
+    for directory in runs.iter().filter_map(|run| run.directory().ok()) {
+        if let Some(style) = directory.read_config().ok().as_ref().and_then(Style::of) {
+            *styles.entry(style).or_default() += 1;
+        }
+        let coverage = directory.read_verdict().ok().and_then(|verdict| verdict.coverage);
+        if let Some(changes) = coverage.and_then(|coverage| coverage.leader_changes) {
+            *leader_changes.get_or_insert(0) += changes;
+        }
+    }
+    let styles: Vec<_> =
+        styles.iter().map(|(style, count)| format!("{count} with {style}")).collect();
+    let changes = leader_changes.map(|count| match count {
+        1 => "1 change of leader".to_owned(),
+        count => format!("{count} changes of leader"),
+    });
+    scope::line("runs", &styles) + &scope::line("seen", changes.as_slice())
 }
 
 /// After a few valid runs like `config`, suggests more seeds.

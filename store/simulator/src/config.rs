@@ -101,7 +101,7 @@ impl Options {
                 test,
                 seed,
                 &STORE.description,
-                Machine { missing: &MISSING_FAMILIES, cores: 1 },
+                Machine { missing: &MISSING_FAMILIES, cores: 1, can_hand_over: false },
             );
             simulation.get_or_insert_with(|| SimulationOptions::random(seed));
         }

@@ -46,6 +46,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "reads, writes and compare-and-set on independent keys; must be linearizable",
         checked_by: CheckedBy::Model(ModelId::CasRegister),
         weight: 3,
+        sensitivity: Sensitivity::LastWrite,
         build: register::build,
         weaker: None,
         probe: |key| register::read().on_key(key),
@@ -55,6 +56,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "keys attached to leases; none may expire early or reappear",
         checked_by: CheckedBy::Model(ModelId::Lease),
         weight: 2,
+        sensitivity: Sensitivity::Other,
         build: lease::build,
         weaker: None,
         probe: |key| register::read().on_key(key),
@@ -67,6 +69,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         // A list preserves a lost or duplicated write forever; in a register, the next write hides
         // it.
         weight: 6,
+        sensitivity: Sensitivity::LossAndOrder,
         build: transactions::list_append,
         weaker: None,
         probe: |key| transactions::transaction(&[transactions::TransactionStep::read(key)]),
@@ -76,6 +79,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "transactions that read and write registers; must satisfy the isolation level",
         checked_by: CheckedBy::Model(ModelId::RwRegister),
         weight: 1,
+        sensitivity: Sensitivity::Other,
         build: transactions::rw_register,
         weaker: None,
         probe: |key| transactions::transaction(&[transactions::TransactionStep::read(key)]),
@@ -85,6 +89,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "writes guarded by a lock; a stale fencing token must be rejected",
         checked_by: CheckedBy::Model(ModelId::FencedRegister),
         weight: 2,
+        sensitivity: Sensitivity::Other,
         build: lock::build,
         weaker: None,
         probe: |key| register::read().on_key(key),
@@ -95,6 +100,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
                   order",
         checked_by: CheckedBy::Model(ModelId::Log),
         weight: 2,
+        sensitivity: Sensitivity::Other,
         build: watch::build,
         weaker: None,
         probe: |key| Op::new("poll", Value::Nil).on_key(key),
@@ -104,6 +110,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "additions to sets; no element may be lost or duplicated",
         checked_by: CheckedBy::Model(ModelId::Set),
         weight: 1,
+        sensitivity: Sensitivity::Loss,
         build: additions::set,
         weaker: Some((ModelId::SetFull, eventual::set)),
         probe: |key| additions::read_set().on_key(key),
@@ -113,6 +120,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "counter increments; each must count exactly once",
         checked_by: CheckedBy::Model(ModelId::Counter),
         weight: 1,
+        sensitivity: Sensitivity::Other,
         build: additions::counter,
         weaker: Some((ModelId::EventualCounter, eventual::counter)),
         probe: |key| additions::read_counter().on_key(key),
@@ -122,6 +130,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "transfers between accounts; the sum of all balances must stay the same",
         checked_by: CheckedBy::Model(ModelId::Bank),
         weight: 1,
+        sensitivity: Sensitivity::Other,
         build: bank::build,
         weaker: None,
         probe: |key| bank::read(0).on_key(key),
@@ -131,6 +140,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "enqueues and dequeues; no element may be dequeued twice or out of order",
         checked_by: CheckedBy::Model(ModelId::Queue),
         weight: 0,
+        sensitivity: Sensitivity::Other,
         build: additions::queue,
         weaker: Some((ModelId::TotalQueue, eventual::queue)),
         probe: |key| additions::dequeue().on_key(key),
@@ -140,6 +150,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "writes and possibly stale reads; must satisfy the session guarantees",
         checked_by: CheckedBy::SessionGuarantees,
         weight: 0,
+        sensitivity: Sensitivity::Other,
         build: sessions::build,
         weaker: None,
         probe: |key| register::read().on_key(key),
@@ -149,6 +160,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "ID generation; every ID must be unique",
         checked_by: CheckedBy::Model(ModelId::UniqueIds),
         weight: 0,
+        sensitivity: Sensitivity::Other,
         build: additions::ids,
         weaker: None,
         probe: |key| additions::generate().on_key(key),
@@ -158,6 +170,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "concurrent inserts into an empty range; at most one may succeed",
         checked_by: CheckedBy::Model(ModelId::WriteSkew),
         weight: 0,
+        sensitivity: Sensitivity::Other,
         build: write_skew::build,
         weaker: None,
         probe: |key| write_skew::insertion(1).on_key(key),
@@ -168,6 +181,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
                   duplicated",
         checked_by: CheckedBy::Model(ModelId::Kafka),
         weight: 1,
+        sensitivity: Sensitivity::LossAndOrder,
         build: kafka::build,
         weaker: None,
         probe: |key| kafka::fetch(0).on_key(key),
@@ -177,6 +191,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "writes on the condition of an ETag or version; must be linearizable",
         checked_by: CheckedBy::Model(ModelId::VersionedRegister),
         weight: 2,
+        sensitivity: Sensitivity::LastWrite,
         build: conditional::build,
         weaker: None,
         probe: |key| conditional::get().on_key(key),
@@ -473,6 +488,19 @@ impl WorkloadError {
     }
 }
 
+/// How surely a workload shows that a log has lost or reordered one entry. Later ones are better.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Sensitivity {
+    /// It tests something else, and may not notice.
+    Other,
+    /// It notices a lost write until the next one hides that.
+    LastWrite,
+    /// It notices each lost write.
+    Loss,
+    /// It notices each lost or reordered write.
+    LossAndOrder,
+}
+
 /// A row of [`WORKLOADS`].
 #[derive(Clone, Copy, Debug)]
 pub struct WorkloadEntry {
@@ -485,6 +513,8 @@ pub struct WorkloadEntry {
     /// Relative probability of being picked when `--workload` is not given. A workload of weight 0
     /// is left out if the system lists many others, and otherwise has weight 1.
     pub weight: u32,
+    /// Runs of handovers use the most sensitive workloads of a system.
+    pub sensitivity: Sensitivity,
     /// Builds the workload from validated options.
     pub build: fn(&WorkloadOptions) -> Workload,
     /// A checker for a weaker guarantee, and the builder of the workload variant that this checker

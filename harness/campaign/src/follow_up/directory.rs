@@ -40,7 +40,7 @@ pub(super) fn begin(
     caller: Caller<'_>,
 ) -> Result<FirstRun> {
     let listener = |message| {
-        if let Message::Began(_, path) = &message
+        if let Message::Began(_, path, _) = &message
             && let Err(error) = RunDirectory::at(path.clone()).mark_as_first_of(follow_up)
         {
             caller.warn(format!("{error:#}"));

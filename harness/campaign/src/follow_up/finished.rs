@@ -50,7 +50,7 @@ impl<'a> Finished<'a> {
         };
         let began = OnceLock::new();
         let ran = runner.run(&traced, config, caller.deadline, &|message| {
-            if let Message::Began(_, path) = &message {
+            if let Message::Began(_, path, _) = &message {
                 began.get_or_init(|| path.clone());
             }
             if !(caller.knows_violation && matches!(message, Message::Violation(_))) {

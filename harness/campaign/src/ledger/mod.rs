@@ -393,7 +393,7 @@ impl Ledger {
         }
         let began = Mutex::new(None);
         let listener = |message| {
-            let Message::Began(_, directory) = message else {
+            let Message::Began(_, directory, _) = message else {
                 return (caller.listener)(message);
             };
             let attempt = Attempt {

@@ -444,7 +444,9 @@ options! {
     /// for at most `time-limit`. See docs/own-tests.md
     @skip own_test: String = String::new();
     /// The kinds of faults that such a test begins, as far as they must be prepared: `power-cut`,
-    /// `disk`, `clock`, `upgrade` or `application-failpoint`
+    /// `disk`, `clock`, `upgrade` or `application-failpoint`. Handovers also use the kinds here
+    /// that delay messages, slow down disks or cut the power: by default, all that the system must
+    /// tolerate
     @skip needs: Vec<String> = Vec::new();
     /// Number of further nodes, which stay down until a fault or test of your own starts them. The
     /// clients of a workload do not use them

@@ -223,6 +223,7 @@ fn plan_config(config: &TestConfig) -> Result<PlanConfig, ConfigError> {
         fault_free_ms: milliseconds(config.fault_free),
         outage_percent: config.outage_budget,
         groups: config.groups.clone(),
+        prepared: config.needed_kinds()?.iter().filter_map(FaultKind::family).collect(),
         ..defaults
     })
 }

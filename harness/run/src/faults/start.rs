@@ -90,6 +90,17 @@ impl TrialHost for TrialsOnCluster {
     fn fired(&self, fault: &Scheduled) -> (usize, usize) {
         (self.cluster.nodes_hit(fault), self.cluster.node_names().len())
     }
+
+    fn has_successor(&self) -> Option<bool> {
+        let old = self.driver.last_leader()?;
+        let group = self.cluster.groups().into_iter().find(|group| group.nodes.contains(&old));
+        // Asking the nodes now would make the run differ from the list of its faults.
+        let mut leaders = self.cluster.primaries();
+        leaders.retain(|node| group.as_ref().is_none_or(|group| group.nodes.contains(node)));
+        let role = group.as_ref().map_or("", |group| &group.role);
+        let has_successor = leaders.iter().any(|node| *node != old);
+        self.cluster.system.knows_leaders_of(role).then_some(has_successor)
+    }
 }
 
 /// Starts a nemesis for `labrys system check`, which keeps its files in `directory` and needs no

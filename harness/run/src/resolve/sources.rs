@@ -11,7 +11,7 @@
 
 use labrys_catalog::system::System;
 use labrys_config::{ClockMechanism, ConfigError, TestConfig, TestOptions, invalid, name_of};
-use labrys_faults::plan::FaultKind;
+use labrys_faults::plan::{FaultKind, HANDOVERS};
 use labrys_faults::types::{DiskKind, Family};
 use labrys_seed::Seed;
 
@@ -103,6 +103,12 @@ pub(super) fn with_defaults(
     if options.swarm == Some(true) {
         options = randomized(options, has_own_rate, system, fresh_seed);
     }
+    if options.nemesis.iter().flatten().any(|entry| FaultKind::name_in(entry) == HANDOVERS) {
+        let missing = missing_families(system, options.testbed.unwrap_or_default());
+        let machine = machine(&options, system, &missing);
+        let needs = swarm::needs_of_handovers(&options, &system.description, machine);
+        options.needs.get_or_insert(needs);
+    }
     if has_own_kinds && options.faults.as_ref().is_none_or(|faults| faults.0.is_empty()) {
         options
             .require_effect
@@ -154,18 +160,30 @@ fn randomized(
 ) -> TestOptions {
     let seed = options.seed.unwrap_or(fresh_seed);
     let missing = missing_families(system, options.testbed.unwrap_or_default());
+    let machine = machine(&options, system, &missing);
+    let mut description = system.description.clone();
+    if has_own_rate {
+        // A slow run lowers the description's rate, but not the same rate from the user.
+        description.defaults.rate = None;
+    }
+    swarm::randomize(options, seed, &description, machine)
+}
+
+fn machine<'a>(
+    options: &TestOptions,
+    system: &System,
+    missing: &'a [Family],
+) -> swarm::Machine<'a> {
     // Assume a fixed number of cores, so that a seed gives the same run on every machine.
     let cores = if options.capabilities().replays {
         2
     } else {
         std::thread::available_parallelism().map_or(1, usize::from)
     };
-    let mut description = system.description.clone();
-    if has_own_rate {
-        // A slow run lowers the description's rate, but not the same rate from the user.
-        description.defaults.rate = None;
-    }
-    swarm::randomize(options, seed, &description, swarm::Machine { missing: &missing, cores })
+    let machines = options.hosts.as_ref().map(|hosts| hosts.machines.len()).filter(|it| *it > 0);
+    let machines = machines.map(|count| count.saturating_sub(options.spare_nodes.unwrap_or(0)));
+    let nodes = options.nodes.or(machines).unwrap_or(swarm::tables::NODES_FOR_TRIALS);
+    swarm::Machine { missing, cores, can_hand_over: system.can_hand_over(nodes) }
 }
 
 /// Returns the defaults that follow from the description's other keys.

@@ -29,8 +29,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 pub enum Message {
     /// The current activity. Replaces the previous progress message.
     Progress(String),
-    /// The run with this seed has created its directory.
-    Began(u64, PathBuf),
+    /// The run with this seed has created its directory. The text names its style, if it has one.
+    Began(u64, PathBuf, Option<String>),
     /// Something that has happened.
     Note(String),
     /// A violation. It is printed at once, even among many runs.

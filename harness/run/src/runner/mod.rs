@@ -143,7 +143,8 @@ fn perform(
         None => RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?,
     };
     let _in_progress = directory.hold();
-    tell(Message::Began(config.seed.0, directory.path().to_owned()));
+    let style = crate::swarm::Style::of(config).map(|style| style.to_string());
+    tell(Message::Began(config.seed.0, directory.path().to_owned(), style));
     directory.write_config(config)?;
     if let Purpose::Observation { probes, effects } = &request.purpose {
         simulated::observe(request, config, system, &directory, probes, effects)?;

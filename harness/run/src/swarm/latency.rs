@@ -11,10 +11,14 @@ impl Swarm<'_> {
     /// Adds random latencies to `options`. Call it last, because they depend on the other options.
     pub(super) fn with_latencies(&self, mut options: TestOptions) -> TestOptions {
         let [links, disks] = self.pick("latency", tables::SLOW_LINKS_AND_DISKS);
-        let are_slow =
-            [links && options.nodes > Some(1), disks && self.description.has_data_directory()];
-        // A list of trials has the low rate in any case.
-        let is_fast = are_slow == [false; 2] && !self.has_only_trials();
+        let are_slow = if self.has_handovers {
+            // They slow down links and disks by themselves.
+            [false; 2]
+        } else {
+            [links && options.nodes > Some(1), disks && self.description.has_data_directory()]
+        };
+        // Trials and handovers have the low rate in any case.
+        let is_fast = are_slow == [false; 2] && !self.has_one_fault_at_a_time();
         if is_fast || !self.may_be_slow(&options) {
             return options;
         }

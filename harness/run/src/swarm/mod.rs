@@ -5,14 +5,13 @@
 //! that enables everything, because one feature can mask the bugs of another (Groce et al., *Swarm
 //! Testing*, ISSTA 2012). The probabilities are in [`tables`].
 //!
-//! An odd seed is a *mixed* run, whose faults overlap under lasting load. Races, clocks and
-//! leases need that. An even seed is a list of trials, which hit a cluster when something is at
-//! stake.
+//! Consecutive seeds take turns in the [`Style`] of their faults.
 //!
 //! [`randomize`] is a pure function. Each option has its own random stream, so setting one option
 //! changes only those that depend on it.
 
 mod latency;
+mod style;
 pub mod tables;
 
 use std::collections::BTreeSet;
@@ -24,13 +23,15 @@ use labrys_config::{
     ClockMechanism, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestOptions,
     is_valid_consistency, merge_options, name_of, tolerated_families,
 };
-use labrys_faults::plan::{FaultKind, MINIMUM_INTERVAL_MS, TRIAL, Window};
+use labrys_faults::plan::{FaultKind, HANDOVERS, MINIMUM_INTERVAL_MS, TRIAL, Window};
 use labrys_faults::types::{DiskKind, Family};
 use labrys_seed::{Rng, Seed};
 use labrys_sort::SharedSort as _;
-use labrys_workloads::{lease, lock, register, watch};
+use labrys_workloads::{Sensitivity, lease, lock, register, watch};
 use rand::RngExt as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
+
+pub use self::style::Style;
 
 /// Command-line names of the options that the swarm sets, and of those whose defaults depend on
 /// them.
@@ -70,6 +71,8 @@ pub struct Machine<'a> {
     pub missing: &'a [Family],
     /// The number of CPU cores for the clients.
     pub cores: usize,
+    /// Whether the cluster is large enough for handovers, and Labrys can tell who leads it.
+    pub can_hand_over: bool,
 }
 
 /// Returns `given` with its unset options randomized from `seed`.
@@ -79,9 +82,18 @@ pub fn randomize(
     description: &Description,
     machine: Machine<'_>,
 ) -> TestOptions {
-    let swarm =
-        Swarm { seed: seed.fork("swarm"), turn: seed.0, given: &given, description, machine };
+    let swarm = Swarm::new(&given, seed, description, machine).with_style();
     swarm.with_latencies(given.clone().or(swarm.options()))
+}
+
+/// Returns the value of `needs` for a run with handovers: the further kinds of faults that the
+/// system must tolerate, and that this machine can inject.
+pub fn needs_of_handovers(
+    options: &TestOptions,
+    description: &Description,
+    machine: Machine<'_>,
+) -> Vec<String> {
+    Swarm::new(options, Seed(0), description, machine).needs_of_handovers()
 }
 
 /// Returns a workload's relative weight among those of a system. A weight of 0 counts as 1 if the
@@ -92,6 +104,10 @@ fn weight_of(workload: &str, description: &Description) -> u32 {
     let weight = |name: &str| labrys_workloads::entry(name).map_or(1, |entry| entry.weight);
     let rotation: u32 = description.workloads.iter().map(|name| weight(name).max(1)).sum();
     weight(workload).max(u32::from(rotation <= MAX_ROTATION))
+}
+
+fn sensitivity_of(workload: &str) -> Sensitivity {
+    labrys_workloads::entry(workload).map_or(Sensitivity::Other, |entry| entry.sensitivity)
 }
 
 /// Returns whether the user set the system option named in `option` (`NAME=VALUE`).
@@ -134,14 +150,26 @@ fn in_turn<T: Copy>(choices: &[(u32, T)], turn: u64) -> Option<T> {
 
 struct Swarm<'a> {
     seed: Seed,
-    /// The run's seed, as a number.
+    /// The run's number among those with handovers, or among the others. Of those, the even ones
+    /// have trials.
     turn: u64,
+    has_handovers: bool,
     given: &'a TestOptions,
     description: &'a Description,
     machine: Machine<'a>,
 }
 
 impl<'a> Swarm<'a> {
+    fn new(
+        given: &'a TestOptions,
+        seed: Seed,
+        description: &'a Description,
+        machine: Machine<'a>,
+    ) -> Swarm<'a> {
+        let turn = seed.0;
+        Swarm { seed: seed.fork("swarm"), turn, has_handovers: false, given, description, machine }
+    }
+
     fn options(&self) -> TestOptions {
         let nodes = self.nodes();
         let (threads, keys) = self.clients(nodes);
@@ -155,6 +183,8 @@ impl<'a> Swarm<'a> {
         let failover_time = self.failover_time(&option);
         let rates = if self.has_own_service_workload() {
             tables::SERVICE_RATES
+        } else if self.has_handovers {
+            &[(1, tables::SLOW_RATE)]
         } else if self.given.capabilities().has_virtual_time {
             tables::RATES_SIMULATED
         } else {
@@ -178,11 +208,16 @@ impl<'a> Swarm<'a> {
             key_count: Some(keys),
             ops_per_key: Some(match workload.as_deref() {
                 Some(lease::NAME) => tables::OPS_PER_LEASE,
+                Some(name)
+                    if self.has_handovers && sensitivity_of(name) == Sensitivity::LastWrite =>
+                {
+                    tables::OPS_PER_REGISTER_IN_HANDOVERS
+                }
                 Some(register::NAME) => self.pick("ops-per-key", tables::OPS_PER_REGISTER),
                 _ => self.pick("ops-per-key", tables::OPS_PER_KEY),
             }),
             unique_values: Some(
-                self.has_only_trials() || self.pick("unique-values", tables::UNIQUE_VALUES),
+                self.has_one_fault_at_a_time() || self.pick("unique-values", tables::UNIQUE_VALUES),
             ),
             rate: Some(self.pick("rate", rates)),
             operation_timeout: Some(self.operation_timeout(failover_time)),
@@ -232,18 +267,9 @@ impl<'a> Swarm<'a> {
         self.given.nemesis.is_none() && self.given.faults.is_none()
     }
 
-    /// Returns whether the run is a list of trials. A service has its faults at messages instead,
-    /// and a lease is at stake only under faults that outlast it.
-    fn has_only_trials(&self) -> bool {
-        self.turn.is_multiple_of(2)
-            && self.is_planned()
-            && self.given.require_effect.is_none()
-            && !self.has_interval()
-            && self.given.fault_free.is_none()
-            && self.given.outage_budget.is_none()
-            && !self.has_limits_on_availability()
-            && !self.description.is_service()
-            && self.workload().as_deref() != Some(lease::NAME)
+    /// Returns whether the run has trials or handovers, and no other faults.
+    fn has_one_fault_at_a_time(&self) -> bool {
+        self.has_handovers || self.has_only_trials()
     }
 
     fn has_limits_on_availability(&self) -> bool {
@@ -253,7 +279,7 @@ impl<'a> Swarm<'a> {
 
     /// Trials and explicit intervals fix how often faults occur, and so have no budget.
     fn outage_budget(&self) -> Option<u8> {
-        if self.has_interval() || self.has_only_trials() {
+        if self.has_interval() || self.has_one_fault_at_a_time() {
             None
         } else if self.description.is_service() {
             Some(tables::SERVICE_OUTAGE_BUDGET)
@@ -302,7 +328,7 @@ impl<'a> Swarm<'a> {
         let spares = self.given.spare_nodes.unwrap_or(0);
         let machines =
             machines.filter(|count| *count > 0).map(|count| count.saturating_sub(spares));
-        let drawn = if self.has_only_trials() {
+        let drawn = if self.has_one_fault_at_a_time() {
             tables::NODES_FOR_TRIALS
         } else {
             self.pick("nodes", tables::NODES)
@@ -317,8 +343,12 @@ impl<'a> Swarm<'a> {
         let for_each_node =
             |threads: usize| serving.saturating_mul(threads).max(tables::MIN_THREADS_PER_KEY);
         let least = for_each_node(2);
-        let drawn = for_each_node(self.pick("threads-per-key", tables::THREADS_PER_KEY_AND_NODE));
-        let keys = self.pick("key-count", tables::KEYS);
+        let (drawn, keys) = if self.has_handovers {
+            (least, 1)
+        } else {
+            let threads = self.pick("threads-per-key", tables::THREADS_PER_KEY_AND_NODE);
+            (for_each_node(threads), self.pick("key-count", tables::KEYS))
+        };
         if let Some(concurrency) = self.given.concurrency {
             let threads = concurrency.threads(nodes);
             let keys = self
@@ -347,10 +377,13 @@ impl<'a> Swarm<'a> {
             return self.given.workload.clone();
         }
         let may_compact = self.may_compact() && self.description.workloads.len() > 1;
-        let names =
-            self.description.workloads.iter().filter(|name| *name != watch::NAME || !may_compact);
+        let mut names: Vec<&String> = self.description.workloads.iter().collect();
+        names.retain(|name| *name != watch::NAME || !may_compact);
+        if self.has_handovers {
+            Swarm::keep_most_sensitive(&mut names);
+        }
         let choices: Vec<(u32, &String)> =
-            names.map(|name| (weight_of(name, self.description), name)).collect();
+            names.into_iter().map(|name| (weight_of(name, self.description), name)).collect();
         in_turn(&choices, self.turn).or(choices.first().map(|(_, name)| *name)).cloned()
     }
 
@@ -397,12 +430,22 @@ impl<'a> Swarm<'a> {
             .as_ref()
             .is_some_and(|kinds| kinds.iter().all(|kind| kind == "none"));
         let (shortest, longest) = tables::TIME_LIMIT_BOUNDS;
-        let time_limit = failover_time.saturating_mul(tables::TIME_LIMIT).clamp(shortest, longest);
+        let bounded = |times| failover_time.saturating_mul(times).clamp(shortest, longest);
+        let mut time_limit = bounded(tables::TIME_LIMIT);
+        if self.has_handovers {
+            let (times, most_added) = tables::TIME_LIMIT_OF_HANDOVERS;
+            time_limit = bounded(times).min(time_limit + most_added);
+        }
         (!plans_no_faults || has_list).then_some(time_limit)
     }
 
     fn operation_timeout(&self, failover_time: Duration) -> Duration {
-        let times = self.pick("operation-timeout", tables::OPERATION_TIMEOUTS);
+        // A client that waited longer would miss whole terms of leaders.
+        let times = if self.has_handovers {
+            1
+        } else {
+            self.pick("operation-timeout", tables::OPERATION_TIMEOUTS)
+        };
         let (shortest, longest) = tables::OPERATION_TIMEOUT_BOUNDS;
         failover_time.saturating_mul(times).clamp(shortest, longest)
     }
@@ -429,6 +472,9 @@ impl<'a> Swarm<'a> {
         mut excluded: BTreeSet<&str>,
         time_limit: Option<Duration>,
     ) -> Vec<String> {
+        if self.has_handovers {
+            return vec![HANDOVERS.to_owned()];
+        }
         if workload == Some(watch::NAME) {
             excluded.extend(COMPACTING);
         }

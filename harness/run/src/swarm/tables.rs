@@ -35,6 +35,10 @@ pub const OPS_PER_KEY: &[(u32, u64)] = &[(1, 50), (2, 200), (1, 500)];
 /// keys verify a larger share of the writes.
 pub const OPS_PER_REGISTER: &[(u32, u64)] = &[(4, 10), (2, 50), (3, 200), (1, 500)];
 
+/// Operations per register in a run of handovers. Many of them have unknown outcomes, each of which
+/// makes the search for a linearization harder.
+pub const OPS_PER_REGISTER_IN_HANDOVERS: u64 = 50;
+
 /// Operations per key for the `lease` workload: enough to observe a lease until it expires.
 pub const OPS_PER_LEASE: u64 = 2_000;
 
@@ -85,6 +89,10 @@ pub const FAILOVER_TIME: Duration = Duration::from_secs(1);
 /// Redis runs had no failover.
 pub const TIME_LIMIT: u32 = 30;
 
+/// The same for a run of handovers, and the most that this adds. A new leader takes up to four
+/// failover times, and a run should see about twenty.
+pub const TIME_LIMIT_OF_HANDOVERS: (u32, Duration) = (90, Duration::from_secs(30));
+
 /// Minimum and maximum duration of a run with faults. The maximum gives a slow system fewer
 /// failovers in each run, but more runs.
 pub const TIME_LIMIT_BOUNDS: (Duration, Duration) =
@@ -134,8 +142,7 @@ pub const CLOCK_STEPS: &[(u32, &[&str])] = &[
 /// after a permanent step back, a correct job queue would keep waiting for its jobs to become due.
 pub const SERVICE_CLOCK_STEPS: &[(u32, &[&str])] = &[(1, &["clock-step"]), (1, &[])];
 
-/// The trials at I/O points of a run with an even seed, each with the family that a system must
-/// tolerate.
+/// The trials at I/O points of a run of trials, each with the family that a system must tolerate.
 pub const TRIALS_AT_POINTS: &[(Family, &str)] = &[
     (Family::PowerCut, "disk-point-power-cut:all"),
     (Family::Kill, "disk-point-kill:all"),
@@ -162,15 +169,23 @@ pub const OTHER_TRIALS: [&[(Family, &str)]; 2] = [
 /// How many of the kinds for a system's roles, clocks and own faults precede [`OTHER_TRIALS`].
 pub const CALLED_FOR_FIRST: usize = 2;
 
-/// The cluster size of a run with trials. These restart all nodes many times, and a larger cluster
-/// has the same I/O points.
+/// What handovers use besides partitions and kills, each with the family that a system must
+/// tolerate.
+pub const NEEDS_OF_HANDOVERS: &[(Family, &str)] = &[
+    (Family::Network, "network-delay"),
+    (Family::PowerCut, "power-cut-plain"),
+    (Family::Disk, "disk-slow"),
+];
+
+/// The cluster size of a run with trials or handovers. A larger cluster has the same I/O points,
+/// and needs more faults to lose its majority.
 pub const NODES_FOR_TRIALS: usize = 3;
 
 /// Whether a run upgrades a system that names another version.
 pub const UPGRADES: &[(u32, bool)] = &[(3, true), (7, false)];
 
-/// The trials that end a mixed run of a system that keeps files: the first that it tolerates. Only
-/// stored data survives them.
+/// The trials that end a run of overlapping faults, if the system keeps files: the first that it
+/// tolerates. Only stored data survives them.
 pub const FINAL_RESTARTS: &[(Family, &str)] =
     &[(Family::PowerCut, "power-cut-plain:all"), (Family::Kill, "kill:all")];
 

@@ -28,7 +28,7 @@ draw = ['true', { value = 'false', unless = ['inbound-cut-leader'] }]
 ";
 
 fn without(missing: &[Family]) -> Machine<'_> {
-    Machine { missing, cores: 2 }
+    Machine { missing, cores: 2, can_hand_over: false }
 }
 
 fn given(text: &str) -> TestOptions {
@@ -525,4 +525,43 @@ fn even_seeds_begin_with_each_row_of_trials_in_turn() {
         [2, 4, 6].map(|seed| runs[seed].nemesis[0].as_str()),
         ["trial-partition:leader", "trial-disk-full:all", "trial-partition:leader"]
     );
+}
+
+fn with_leader(text: &str, seed: u64) -> TestOptions {
+    let system = "port = 1\nclient = 'x'\nstart = ['x', '{data}']\nfaults = ['power-cut']\n\
+                  workloads = ['lease', 'register', 'set', 'list-append']";
+    let description = Description::parse(system, Path::new("system.toml")).unwrap();
+    let machine = Machine { can_hand_over: true, ..without(&[]) };
+    let options = randomize(given(text), Seed(seed), &description, machine);
+    assert_eq!(
+        needs_of_handovers(&options, &description, machine),
+        ["network-delay", "power-cut-plain"]
+    );
+    options
+}
+
+#[test]
+fn any_three_seeds_in_a_row_have_each_style() {
+    let style = |seed| {
+        let config = with_leader("workload = 'set'", seed).resolve(Seed(seed)).unwrap();
+        Style::of(&config).unwrap()
+    };
+    for first in (0..30).chain([20_270_109_000_000]) {
+        let styles: BTreeSet<Style> = (first..first + 3).map(style).collect();
+        assert_eq!(styles.len(), 3, "from seed {first}");
+    }
+}
+
+#[test]
+fn handovers_get_the_most_sensitive_workload_and_few_clients_unless_the_user_has_chosen() {
+    for (text, seed, workload) in [
+        ("", 3, "list-append"),
+        ("", 6, "list-append"),
+        ("nemesis = ['handovers']", 1, "list-append"),
+        ("workload = 'register'", 3, "register"),
+    ] {
+        let config = with_leader(text, seed).resolve(Seed(seed)).unwrap();
+        assert_eq!(Style::of(&config), Some(Style::Handovers));
+        assert_eq!((&*config.workload, config.nodes, config.threads()), (workload, 3, 6));
+    }
 }

@@ -10,6 +10,7 @@ use rand::seq::IndexedRandom;
 
 use super::generate::{KindSpec, TargetChooser};
 use super::sequences;
+use super::trials::{HANDOVERS, any_handover};
 use crate::types::{
     ClockChange, DiskFault, Family, Fault, HOUR_MS, LinkFault, MembershipChange, MessageAction,
     PartitionShape, PointAction, PowerLoss, ResourceFault, RestartData, Target,
@@ -53,6 +54,11 @@ const PARTITION: &[KindSpec] = &[
         "partition-client-replies",
         "replies to clients are lost; the requests take effect",
         |rng, chooser| Some(Fault::partition(PartitionShape::ClientReplies(chooser.any(rng)?))),
+    ),
+    KindSpec::sequence(
+        HANDOVERS,
+        "each new leader is taken away at once, over slow links and disks",
+        any_handover,
     ),
 ];
 

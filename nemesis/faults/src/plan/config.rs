@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::kinds::FaultKind;
 use super::sequences::Window;
 use super::timing::{MINIMUM_INTERVAL_MS, Timing};
-use crate::types::{Group, sequence_groups};
+use crate::types::{Family, Group, sequence_groups};
 
 /// The parameters of a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +39,8 @@ pub struct PlanConfig {
     /// Maximum share of the time during which faults may leave the cluster without a majority or a
     /// leader; 100 for no limit.
     pub outage_percent: u8,
+    /// The families that handovers may use besides partitions and kills.
+    pub prepared: Vec<Family>,
 }
 
 pub(crate) const NO_LIMIT: u8 = 100;
@@ -68,6 +70,7 @@ impl PlanConfig {
             node_count,
             groups: Vec::new(),
             outage_percent: NO_LIMIT,
+            prepared: Vec::new(),
         }
     }
 

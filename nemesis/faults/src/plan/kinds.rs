@@ -17,6 +17,7 @@ use super::generate::{Generate, KindSpec, TargetChooser};
 use super::own::OwnKind;
 use super::sequences::{self, SequenceStep, Window};
 use super::timing::MINIMUM_INTERVAL_MS;
+use super::trials::HANDOVERS;
 use crate::lines::serde_as_string;
 use crate::types::{Family, Fault, PointAction, RestartData, Target};
 
@@ -171,7 +172,12 @@ impl FaultKind {
 
     /// Returns whether it comes only in trials.
     pub fn is_in_trials(&self) -> bool {
-        self.is_in_trials
+        self.is_in_trials || self.is_handovers()
+    }
+
+    /// Returns whether it is the kind [`HANDOVERS`].
+    pub fn is_handovers(&self) -> bool {
+        matches!(self.definition, Definition::BuiltIn(spec) if spec.name == HANDOVERS)
     }
 
     /// Returns the faults of a typical window.
@@ -312,7 +318,7 @@ impl FaultKind {
             target.map(str::parse::<Target>).transpose().map_err(|problem| unknown(&problem))?;
         let kind = FaultKind { definition, target, style, is_in_trials: in_trials.is_some() };
         let is_applicable = match style {
-            Style::Plain => !kind.is_in_trials || kind.family().is_some(),
+            Style::Plain => !kind.is_in_trials || kind.family().is_some() && !kind.is_handovers(),
             Style::Brief => kind.family().is_some() && !kind.is_sequence(),
             Style::Exposed => {
                 FaultKind { target: Some(Target::One), style: Style::Plain, ..kind.clone() }
@@ -380,6 +386,7 @@ mod tests {
                     vec![Family::Disk]
                 }
                 "clock-step" => vec![Family::Kill],
+                HANDOVERS => vec![Family::Network, Family::Kill],
                 _ => Vec::new(),
             };
             let families: BTreeSet<Family> =

@@ -24,4 +24,4 @@ pub use points::{ReachedPoint, SPANNING, sort_points, start_in_list};
 pub use replay::{FaultList, TimedFault};
 pub use sequences::{SequenceStep, Window};
 pub use timing::MINIMUM_INTERVAL_MS;
-pub use trials::{Exposure, Trial, Trials};
+pub use trials::{Exposure, HANDOVERS, Handovers, Trial, Trials};

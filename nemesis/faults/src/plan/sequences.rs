@@ -295,12 +295,12 @@ pub(crate) fn clock_step(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     parts
 }
 
-fn part(offset_ms: u64, duration_ms: u64, fault: Fault) -> SequenceStep {
+pub(super) fn part(offset_ms: u64, duration_ms: u64, fault: Fault) -> SequenceStep {
     SequenceStep { offset_ms, duration_ms, fault }
 }
 
 /// Returns all node numbers: the leader's, then the others in random order.
-fn leader_first(rng: &mut Rng, node_count: usize) -> Vec<usize> {
+pub(super) fn leader_first(rng: &mut Rng, node_count: usize) -> Vec<usize> {
     let mut numbers: Vec<usize> = (1..=node_count).collect();
     numbers[1..].shuffle(rng);
     numbers

@@ -38,13 +38,26 @@ pub struct Resolver {
     corrupted: BTreeSet<String>,
     /// The leader's index for each sequence, by the sequence's start time.
     leaders: BTreeMap<u64, usize>,
+    /// The name of the leader of the latest sequence.
+    last_leader: Option<String>,
 }
 
 impl Resolver {
     /// Creates a resolver for the run with this seed.
     pub fn new(seed: Seed) -> Resolver {
         let seed = seed.fork("fault-targets");
-        Resolver { seed, rng: seed.rng(), corrupted: BTreeSet::new(), leaders: BTreeMap::new() }
+        Resolver {
+            seed,
+            rng: seed.rng(),
+            corrupted: BTreeSet::new(),
+            leaders: BTreeMap::new(),
+            last_leader: None,
+        }
+    }
+
+    /// Returns the node that was the leader for the latest sequence.
+    pub fn last_leader(&self) -> Option<&str> {
+        self.last_leader.as_deref()
     }
 
     /// Like [`Resolver::resolve`], with random choices that depend only on the seed and the fault's
@@ -58,7 +71,11 @@ impl Resolver {
     /// faults.
     pub fn resolve(&mut self, planned: &Scheduled, view: View) -> Fault<Nodes> {
         let Scheduled { fault, sequence_at_ms, .. } = planned;
-        let leader = || view.leader_for_sequence(&mut self.rng);
+        let leader = || {
+            let leader = view.leader_for_sequence(self.last_leader.as_deref(), &mut self.rng);
+            self.last_leader = view.nodes.get(leader).cloned();
+            leader
+        };
         let leader_of_sequence =
             sequence_at_ms.map(|at_ms| *self.leaders.entry(at_ms).or_insert_with(leader));
         let view = View {

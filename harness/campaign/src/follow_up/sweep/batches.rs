@@ -28,7 +28,7 @@ impl Sweeper<'_> {
     ) -> Vec<RunResult> {
         let running = Mutex::new(Vec::new());
         let listener = |message| match message {
-            Message::Began(_, directory) => lock(&running).push(directory),
+            Message::Began(_, directory, _) => lock(&running).push(directory),
             Message::Progress(_) => self.tell_progress(batches[0], &lock(&running), state),
             // The first run has had the same warnings.
             Message::Note(_) | Message::Violation(_) | Message::Warning(_) | Message::Step(..) => {}

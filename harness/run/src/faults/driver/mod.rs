@@ -239,6 +239,11 @@ impl FaultDriver {
         lock(&self.0.state).planned.get(&id).cloned()
     }
 
+    /// Returns the node that was the leader for the latest sequence of faults.
+    pub(crate) fn last_leader(&self) -> Option<String> {
+        lock(&self.0.state).resolver.last_leader().map(str::to_owned)
+    }
+
     /// Returns the I/O points that the nodes have reached.
     pub(crate) fn io_points(&self) -> Vec<ReachedPoint> {
         self.0.io_points.iter().flat_map(IoPoints::of_all_nodes).collect()

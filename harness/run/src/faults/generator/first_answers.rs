@@ -12,6 +12,8 @@ pub(super) struct FirstAnswers {
     pub count: u64,
     /// For each function that has completed, whether the system has ever answered it.
     is_answered: BTreeMap<Text, bool>,
+    /// The functions whose last operations have had no answer, and when the first of those ended.
+    unanswered_since_ns: BTreeMap<Text, u64>,
 }
 
 impl FirstAnswers {
@@ -21,6 +23,16 @@ impl FirstAnswers {
         let is_lacking = event.error().and_then(Value::as_text) == Some(UNSUPPORTED_OPERATION);
         self.count += u64::from(is_answer);
         *self.is_answered.entry(event.f.clone()).or_default() |= is_answer || is_lacking;
+        if is_answer || is_lacking {
+            self.unanswered_since_ns.remove(&event.f);
+        } else {
+            self.unanswered_since_ns.entry(event.f.clone()).or_insert(event.time_ns);
+        }
+    }
+
+    /// Returns for how long some function has been tried in vain.
+    pub fn starved_ns(&self, now_ns: u64) -> u64 {
+        self.unanswered_since_ns.values().min().map_or(0, |since| now_ns.saturating_sub(*since))
     }
 
     /// Returns whether the workload lacks some answers, or one to a function that it has tried.

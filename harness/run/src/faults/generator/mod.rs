@@ -26,6 +26,7 @@ use self::points::{ArmedPoints, HasFired};
 use self::retries::Retries;
 pub use self::skipped::SkippedFaults;
 use self::timeline::Timeline;
+use self::trials::Progress;
 pub(crate) use self::trials::{RunningTrials, TrialHost};
 use self::triggered::Triggered;
 use super::budget::OutageBudget;
@@ -179,11 +180,13 @@ impl PlannedFaults {
     /// Lets the trials go on. Returns when to call again, unless they are over.
     fn advance_trials(&mut self, now_ns: u64) -> Option<u64> {
         let trials = self.trials.as_mut()?;
-        let is_idle = self.timeline.steps.is_empty() && self.begun == self.ended;
         let is_held = !trials.has_begun() && self.begun == 0 && self.first_answers.are_awaited();
         let answers = if is_held { 0 } else { self.first_answers.count };
+        let starved_ms = self.first_answers.starved_ns(now_ns) / NANOSECONDS_PER_MILLISECOND;
+        let progress =
+            Progress { has_step_in_flight: self.begun > self.ended, answers, starved_ms };
         let planned = self.timeline.faults.len();
-        let wakes_ns = trials.advance(now_ns, is_idle, answers, &mut self.timeline);
+        let wakes_ns = trials.advance(now_ns, progress, &mut self.timeline);
         if trials.has_begun() {
             // Trials wait for each recovery, so they need no budget.
             self.budget = None;

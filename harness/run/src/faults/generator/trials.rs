@@ -1,5 +1,5 @@
 //! [`RunningTrials`]: puts one trial after another on the timeline, each when the cluster has
-//! recovered from the last.
+//! recovered from the last. Handovers do not wait for that, as long as clients get some answers.
 
 use std::sync::Arc;
 
@@ -18,6 +18,10 @@ const GRACE_MS: u64 = 600;
 /// times.
 const UNITS_OF_UNSEEN_RECOVERY: u64 = 2;
 
+/// Handovers pause when a function of the workload has had no answer for so many holds, and for at
+/// most as long. After half of the pause, links and disks are fast again.
+const HOLDS_OF_STARVATION: u64 = 4;
+
 /// What the trials need from the rest of the run.
 pub(crate) trait TrialHost: Send {
     /// Adds a fault to the plan, and returns it with its id.
@@ -28,6 +32,20 @@ pub(crate) trait TrialHost: Send {
 
     /// Returns on how many nodes a fault has fired at its point, and the number of all nodes.
     fn fired(&self, fault: &Scheduled) -> (usize, usize);
+
+    /// Returns whether another node has taken over from the leader that the last trial began with.
+    /// `None` if Labrys cannot tell.
+    fn has_successor(&self) -> Option<bool>;
+}
+
+/// How far the nemesis and the clients have come.
+#[derive(Clone, Copy)]
+pub(super) struct Progress {
+    pub has_step_in_flight: bool,
+    /// The number of all answers to clients.
+    pub answers: u64,
+    /// For how long some function has been tried in vain.
+    pub starved_ms: u64,
 }
 
 /// What the trials are waiting for.
@@ -49,7 +67,6 @@ struct Hit {
     trial: Trial,
     /// When it was first seen to have fired.
     fired_ms: Option<u64>,
-    polls_at_ms: u64,
     has_begun: bool,
 }
 
@@ -70,6 +87,12 @@ pub(crate) struct RunningTrials {
     rest_ms: u64,
     /// The time from the first crash to the next answer; `None` while that is being measured.
     recovery_ms: Option<u64>,
+    /// The ids of the faults that slow down links and disks during all handovers.
+    slow_faults: Vec<u64>,
+    /// When the current handover was first seen to have changed the leader.
+    succeeded_ms: Option<u64>,
+    /// When to look at the current trial again.
+    polls_at_ms: u64,
 }
 
 impl RunningTrials {
@@ -93,6 +116,9 @@ impl RunningTrials {
             hit: None,
             exposure: None,
             rest_ms: 0,
+            slow_faults: Vec::new(),
+            succeeded_ms: None,
+            polls_at_ms: 0,
         }
     }
 
@@ -100,23 +126,32 @@ impl RunningTrials {
         self.began_ms.is_some()
     }
 
-    /// Takes the next step, if that is due. `is_idle` says that no fault is active or planned, and
-    /// `answers` counts all answers to clients. Returns when to call again, or `None` after the
-    /// last trial.
+    /// Takes the next step, if that is due. Returns when to call again, or `None` after the last
+    /// trial.
     pub(super) fn advance(
         &mut self,
         now_ns: u64,
-        is_idle: bool,
-        answers: u64,
+        progress: Progress,
         timeline: &mut Timeline,
     ) -> Option<u64> {
         let now_ms = now_ns / NANOSECONDS_PER_MILLISECOND;
+        let answers = progress.answers;
+        let is_idle = !progress.has_step_in_flight
+            && timeline.steps.iter().all(|(_, op)| {
+                step_of(&op.value).is_some_and(|(id, _)| self.slow_faults.contains(&id))
+            });
         match self.state {
             State::Faults if is_idle => {
+                self.end_handover();
                 self.end_hit();
                 self.state = State::Recovery { since_ms: now_ms, answers };
             }
-            State::Faults => self.watch_hit(now_ms, timeline),
+            State::Faults => {
+                self.watch_hit(now_ms, timeline);
+                if !progress.has_step_in_flight {
+                    self.watch_handover(now_ms, timeline);
+                }
+            }
             State::Recovery { .. } | State::Done => {}
         }
         if let State::Recovery { since_ms, answers: before } = self.state {
@@ -124,7 +159,8 @@ impl RunningTrials {
             if self.has_begun() && answers > before {
                 self.recovery_ms.get_or_insert(waited_ms);
             }
-            self.go_on(now_ms, waited_ms, answers.saturating_sub(before), timeline);
+            let progress = Progress { answers: answers.saturating_sub(before), ..progress };
+            self.go_on(now_ms, waited_ms, progress, timeline);
         }
         match self.state {
             State::Faults | State::Recovery { .. } => {
@@ -137,7 +173,7 @@ impl RunningTrials {
     /// Ends a trial at a point once all nodes have reached that, or have had the time to.
     fn watch_hit(&mut self, now_ms: u64, timeline: &mut Timeline) {
         let Some(hit) = &mut self.hit else { return };
-        if !timeline.not_begun().is_empty() || now_ms < hit.polls_at_ms {
+        if !timeline.not_begun().is_empty() || now_ms < self.polls_at_ms {
             return;
         }
         hit.has_begun |= timeline
@@ -145,14 +181,40 @@ impl RunningTrials {
             .iter()
             .any(|(_, op)| step_of(&op.value) == Some((hit.fault.id, Action::Undo)));
         // Each poll reads a file on every node.
-        hit.polls_at_ms =
-            (now_ms + 1).next_multiple_of(IDLE_POLL_INTERVAL_NS / NANOSECONDS_PER_MILLISECOND);
+        self.polls_at_ms = next_poll_ms(now_ms);
         let (fired, nodes) = self.host.fired(&hit.fault);
         if fired == 0 {
             return;
         }
         if now_ms >= *hit.fired_ms.get_or_insert(now_ms) + GRACE_MS || fired == nodes {
             timeline.end_now(now_ms * NANOSECONDS_PER_MILLISECOND, |_| true);
+        }
+    }
+
+    /// Ends a handover soon after another node has taken over.
+    fn watch_handover(&mut self, now_ms: u64, timeline: &mut Timeline) {
+        let Some(reign_ms) = self.trials.handovers().map(|it| it.reign_ms()) else { return };
+        if !self.has_begun() || now_ms < self.polls_at_ms || !timeline.not_begun().is_empty() {
+            return;
+        }
+        self.polls_at_ms = next_poll_ms(now_ms);
+        if self.succeeded_ms.is_none() && self.host.has_successor() == Some(true) {
+            self.succeeded_ms = Some(now_ms);
+        }
+        if self.succeeded_ms.is_some_and(|succeeded_ms| now_ms >= succeeded_ms + reign_ms) {
+            let is_of_handover = |id| !self.slow_faults.contains(&id);
+            timeline.end_now(now_ms * NANOSECONDS_PER_MILLISECOND, is_of_handover);
+        }
+    }
+
+    /// Tells the handovers whether the one that has just ended has changed the leader.
+    fn end_handover(&mut self) {
+        self.succeeded_ms = None;
+        if self.has_begun()
+            && let Some(handovers) = self.trials.handovers()
+            && let Some(has_changed) = self.host.has_successor()
+        {
+            handovers.note(has_changed);
         }
     }
 
@@ -185,9 +247,9 @@ impl RunningTrials {
     }
 
     /// Begins the exposure or the next trial, if the cluster has recovered.
-    fn go_on(&mut self, now_ms: u64, waited_ms: u64, answers: u64, timeline: &mut Timeline) {
+    fn go_on(&mut self, now_ms: u64, waited_ms: u64, progress: Progress, timeline: &mut Timeline) {
         let is_over = now_ms * NANOSECONDS_PER_MILLISECOND >= timeline.ends_ns;
-        let has_worked = answers >= self.work && waited_ms >= self.rest_ms;
+        let has_worked = progress.answers >= self.work && waited_ms >= self.rest_ms;
         let recovery_ms = self.recovery_ms.unwrap_or(0);
         if let Some(exposure) = &self.exposure {
             // After a failed write, a correct node may refuse all work until it is restarted.
@@ -199,6 +261,16 @@ impl RunningTrials {
             }
         } else if is_over {
             self.state = State::Done;
+        } else if let Some(hold_ms) = self.trials.handovers().and_then(|it| it.hold_ms()) {
+            let patience_ms = HOLDS_OF_STARVATION * hold_ms;
+            if progress.starved_ms < patience_ms || waited_ms >= patience_ms {
+                self.begin_trial(now_ms, recovery_ms, timeline);
+            } else if waited_ms >= patience_ms / 2 {
+                // The system may be unable to work at this speed.
+                let slow_faults = std::mem::take(&mut self.slow_faults);
+                timeline
+                    .end_now(now_ms * NANOSECONDS_PER_MILLISECOND, |id| slow_faults.contains(&id));
+            }
         } else if has_worked && now_ms >= self.trials.begin_ms() {
             self.begin_trial(now_ms, recovery_ms, timeline);
         }
@@ -213,6 +285,7 @@ impl RunningTrials {
             self.rest_ms += self.trials.begin_ms();
             return;
         }
+        self.slow_down(now_ms, timeline);
         let points = self.host.points();
         self.log.know(self.trials.names(&points));
         let Some(trial) = self.trials.next(now_ms, recovery_ms, points) else {
@@ -228,9 +301,19 @@ impl RunningTrials {
             stall: faults.pop(),
             trial,
             fired_ms: None,
-            polls_at_ms: 0,
             has_begun: false,
         });
+    }
+
+    /// Slows down links and disks, if the handovers are ready for that.
+    fn slow_down(&mut self, now_ms: u64, timeline: &mut Timeline) {
+        let steps = self.trials.handovers().into_iter().flat_map(|it| it.slow_down(now_ms));
+        let plan = |step: SequenceStep| {
+            self.host.plan(Scheduled::at(now_ms, step.duration_ms, step.fault))
+        };
+        let faults: Vec<Scheduled> = steps.map(plan).collect();
+        timeline.add(&faults);
+        self.slow_faults.extend(faults.iter().map(|fault| fault.id));
     }
 
     /// Puts `steps` on the timeline, and returns their faults.
@@ -259,6 +342,11 @@ impl RunningTrials {
         let is_seen = self.work > 0 && !restarts;
         self.rest_ms = if is_seen { 0 } else { self.recovery_ms.unwrap_or(0) };
         self.state = State::Faults;
+        self.polls_at_ms = 0;
         faults
     }
+}
+
+fn next_poll_ms(now_ms: u64) -> u64 {
+    (now_ms + 1).next_multiple_of(IDLE_POLL_INTERVAL_NS / NANOSECONDS_PER_MILLISECOND)
 }

@@ -277,6 +277,7 @@ prop_compose! {
             node_count,
             outage_percent,
             groups: Vec::new(),
+            prepared: Vec::new(),
         }
     }
 }

@@ -12,12 +12,18 @@
 //! the run goes on. A run of trials at points begins with a crash, which shows the points of the
 //! recovery and how long that takes. Then trials at points take turns with those of the other
 //! kinds. Beside kinds without the prefix, the trials have the end of the run.
+//!
+//! [`Handovers`] are trials too. They come first, and leave time for one trial of each other kind.
+
+mod handovers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_seed::{Rng, Seed};
 use rand::RngExt as _;
 
+pub(super) use self::handovers::any_handover;
+pub use self::handovers::{HANDOVERS, Handovers};
 use super::config::PlanConfig;
 use super::kinds::FaultKind;
 use super::points::{ReachedPoint, SPANNING, sort_points, start_in_list};
@@ -159,12 +165,14 @@ pub struct Trials {
     /// The kinds whose fault lasts for good. They come last, so that no later restart hides what
     /// they have done.
     lasting: Vec<FaultKind>,
+    /// `None` if the run has none, or no more.
+    handovers: Option<Handovers>,
 }
 
 impl Trials {
     /// Returns the trials of those of `config.kinds` that have the prefix and fit the cluster.
     pub(super) fn new(seed: Seed, config: &PlanConfig) -> Trials {
-        let has_whole_run = config.kinds.iter().all(FaultKind::is_in_trials);
+        let has_only_trials = config.kinds.iter().all(FaultKind::is_in_trials);
         let mut kinds: Vec<FaultKind> = Vec::new();
         for kind in config.kinds.iter().filter(|kind| kind.is_in_trials()) {
             let fits = !kind.generate(&mut seed.rng(), config.window(kind, 1_000)).is_empty();
@@ -180,11 +188,20 @@ impl Trials {
             .max(MIN_UNIT_MS)
             .min(config.time_limit_ms / MIN_UNITS_OF_RUN)
             .max(MINIMUM_INTERVAL_MS);
-        let from_ms = if has_whole_run {
-            SURVEY_MS.min(config.time_limit_ms / 10)
-        } else {
-            let needed_ms = kinds.len() as u64 * UNITS_OF_TRIAL * unit_ms;
-            config.time_limit_ms - needed_ms.min(config.time_limit_ms / 2)
+        let handovers = kinds.iter().find(|kind| kind.is_handovers()).map(|kind| {
+            let others_ms = (kinds.len() as u64 - 1) * UNITS_OF_TRIAL * unit_ms;
+            let until_ms = config.time_limit_ms - others_ms.min(config.time_limit_ms / 4);
+            let node_count = config.window(kind, unit_ms).node_count;
+            Handovers::new(node_count, config.prepared.clone(), unit_ms, until_ms)
+        });
+        let from_ms = match (has_only_trials, &handovers) {
+            (true, None) => SURVEY_MS.min(config.time_limit_ms / 10),
+            (true, Some(_)) => 0,
+            (false, None) => {
+                let needed_ms = kinds.len() as u64 * UNITS_OF_TRIAL * unit_ms;
+                config.time_limit_ms - needed_ms.min(config.time_limit_ms / 2)
+            }
+            (false, Some(_)) => config.time_limit_ms / 2,
         };
         Trials {
             seed,
@@ -192,7 +209,7 @@ impl Trials {
             config: PlanConfig { kinds, ..config.clone() },
             unit_ms,
             from_ms,
-            has_whole_run,
+            has_whole_run: has_only_trials && handovers.is_none(),
             count: 0,
             count_of_kinds: 0,
             round: Round::default(),
@@ -201,6 +218,7 @@ impl Trials {
             surveyed: None,
             repetition: None,
             is_closing: false,
+            handovers,
         }
     }
 
@@ -212,6 +230,12 @@ impl Trials {
     pub(super) fn retain(&mut self, is_kept: impl Fn(&FaultKind) -> bool) {
         self.config.kinds.retain(&is_kept);
         self.lasting.retain(&is_kept);
+        self.handovers.take_if(|_| !self.config.kinds.iter().any(FaultKind::is_handovers));
+    }
+
+    /// Returns its handovers, while they go on.
+    pub fn handovers(&mut self) -> Option<&mut Handovers> {
+        self.handovers.as_mut()
     }
 
     /// Returns when the first trial may begin.
@@ -227,7 +251,9 @@ impl Trials {
     /// Returns an example of each fault that the trials may have.
     pub(super) fn examples(&self) -> impl Iterator<Item = Fault> {
         let crash = self.crash().map(|step| step.fault);
-        self.kinds().iter().flat_map(FaultKind::examples).chain(crash)
+        let others = self.kinds().iter().filter(|kind| !kind.is_handovers());
+        let of_handovers = self.handovers.iter().flat_map(Handovers::examples);
+        others.flat_map(FaultKind::examples).chain(crash).chain(of_handovers)
     }
 
     /// Returns the names of all trials that there are with these `points`.
@@ -259,6 +285,10 @@ impl Trials {
         sort_points(&mut points);
         let rng = &mut self.seed.fork("trials").fork_index(self.count).rng();
         let left_ms = self.config.time_limit_ms.checked_sub(now_ms)?;
+        if let Some(handover) = self.handover(rng, now_ms) {
+            self.count += 1;
+            return Some(handover);
+        }
         let trial_ms = UNITS_OF_TRIAL * self.unit_ms;
         let reserved_ms = self.lasting.len() as u64 * (trial_ms + recovery_ms);
         // A run of a few seconds gets one trial in any case.
@@ -277,6 +307,15 @@ impl Trials {
         };
         self.count += 1;
         trial.or_else(|| self.lasting_trial(rng, recovery_ms))
+    }
+
+    fn handover(&mut self, rng: &mut Rng, now_ms: u64) -> Option<Trial> {
+        let Some(steps) = self.handovers.as_mut()?.next(rng, now_ms) else {
+            self.handovers = None;
+            return None;
+        };
+        let kind = self.kinds().iter().find(|kind| kind.is_handovers())?.clone();
+        Some(Trial { name: kind.plain_name(), kind, steps, exposure: None })
     }
 
     /// Notes that a trial of `kind` has missed its point, so that the kind gets another.
@@ -419,7 +458,9 @@ impl Trials {
 
     /// Returns a trial of the next kind that waits for no point.
     fn of_kind(&mut self, rng: &mut Rng, left_ms: u64) -> Option<Trial> {
-        let is_plain = |kind: &&FaultKind| kind.point_action().is_none() && !is_lasting(kind);
+        let is_plain = |kind: &&FaultKind| {
+            kind.point_action().is_none() && !is_lasting(kind) && !kind.is_handovers()
+        };
         let kinds: Vec<&FaultKind> = self.kinds().iter().filter(is_plain).collect();
         if !self.has_whole_run && self.count_of_kinds >= kinds.len() {
             return None;
