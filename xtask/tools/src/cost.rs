@@ -60,12 +60,14 @@ pub fn measure(options: &Options) -> Result<Report> {
 
 /// Performs a run, and returns the CPU time of all its processes.
 fn cpu_s(arguments: &[&str], options: &Options, out: &Path) -> Result<f64> {
-    let used_ms = || {
-        getrusage(UsageWho::RUSAGE_CHILDREN)
-            .map(|used| (used.user_time() + used.system_time()).num_milliseconds())
-    };
-    let before_ms = used_ms()?;
+    let before_s = cpu_of_children_s()?;
     let flags = arguments.iter().copied().chain(options.options.split_whitespace());
     crate::tester().run_quietly(&RunRequest::for_measuring(flags, out)?).directory()?;
-    Ok((used_ms()? - before_ms) as f64 / 1e3)
+    Ok(cpu_of_children_s()? - before_s)
+}
+
+/// Returns the CPU time of all descendants that have been waited for.
+pub fn cpu_of_children_s() -> Result<f64> {
+    let used = getrusage(UsageWho::RUSAGE_CHILDREN)?;
+    Ok((used.user_time() + used.system_time()).num_milliseconds() as f64 / 1e3)
 }

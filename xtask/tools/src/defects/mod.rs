@@ -1,6 +1,7 @@
 //! `cargo xtask defects`: tests Labrys itself. It must find each defect of the reference store, and
 //! report no violation in the correct store.
 
+mod default_runs;
 mod simulated;
 
 use std::collections::BTreeSet;
@@ -28,6 +29,7 @@ const EXAMPLES: &str = "Examples:
     deterministic
   cargo xtask defects --in-process --only quorum-off-by-one,no-dir-fsync --seeds 1 \
     --no-correct-store
+  cargo xtask defects --default-runs               what a user would find: up to an hour
 
 Each testbed supports only some defects; see --list.
 
@@ -40,6 +42,10 @@ pub struct Arguments {
     /// Use the store's own simulator (`cargo xtask store`) in place of real nodes
     #[arg(long)]
     in_process: bool,
+    /// Measure which defects default runs of `labrys sim` find with black-box checks, in 60 CPU
+    /// seconds each. A miss is no failure
+    #[arg(long, conflicts_with_all = ["in_process", "markdown", "jobs", "seeds"])]
+    default_runs: bool,
     /// Defects to test, comma-separated; repeatable [default: all that the testbed supports]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     only: Vec<String>,
@@ -119,6 +125,9 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
         return list(&files, arguments);
     }
     validate(arguments)?;
+    if arguments.default_runs {
+        return default_runs::run(&files, arguments);
+    }
     let cases = cases(&files, arguments)?;
     let jobs =
         job_count(arguments.jobs.or((!arguments.in_process).then_some(1)), cases.len() as u64);
