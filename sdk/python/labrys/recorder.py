@@ -22,7 +22,6 @@ if TYPE_CHECKING:
 _RESERVED = frozenset("index time_ns process kind f key value error labrys-history labrys-part".split())
 _COUNTER_UPDATES = ("add", "increment", "incr", "decrement", "decr")
 _MAX_DEPTH = 100
-_CLIENTS_PER_WORKER = 10**9  # Keeps the process IDs of workers apart that share no counter.
 _UNSET: Any = object()
 _quote = json.encoder.encode_basestring  # What `json.dumps` calls for a string, after it has built an encoder.
 _VERSION = ',"labrys-history":2'
@@ -87,16 +86,21 @@ class History:
         if "LABRYS_HISTORIES" in os.environ:  # Labrys runs this test, and checks the copy.
             paths.append(os.path.join(os.environ["LABRYS_HISTORIES"], f"history-{os.urandom(6).hex()}.jsonl"))
             files.append(open(paths[-1], "xb", buffering=0))
-        self._begin(files, _Counters(), time.monotonic_ns())
-        if variable:
-            os.environ[variable] = json.dumps([paths, self.part, self._start])
+        if not variable:
+            self._begin(files, _Counters(), time.monotonic_ns())
+            return
+        import tempfile
 
-    def _join(self, paths: list[str], part: int, start_ns: int) -> bool:
-        """Continues the part of the parent process. Returns false if that is in another file."""
-        if paths[0] != self.path:
+        counters: Any = tempfile.NamedTemporaryFile(prefix="labrys-counters-", buffering=0)
+        self._begin(files, _SharedCounters(counters), time.monotonic_ns())
+        os.environ[variable] = json.dumps([paths, counters.name, self.part, self._start])
+
+    def _join(self, paths: list[str], counters: str, part: int, start_ns: int) -> bool:
+        """Continues the part of the parent process. Returns false if that is in another file, or has ended."""
+        if paths[0] != self.path or not os.path.exists(counters):
             return False
         self.part = part
-        self._begin([open(path, "ab", buffering=0) for path in paths], _Counters(os.getpid() * _CLIENTS_PER_WORKER), start_ns)
+        self._begin([open(path, "ab", buffering=0) for path in paths], _SharedCounters(open(counters, "r+b", buffering=0)), start_ns)
         return True
 
     def _begin(self, files: list[IO[bytes]], counters: _Counters, start_ns: int) -> None:
@@ -146,11 +150,11 @@ class History:
 
 
 def _variable_of_statement(caller: FrameType) -> str:
-    """Names the variable that tells workers about the recorder of a module's top-level statement. Returns "" for any other caller.
+    """Names the variable that tells workers about the recorder of a module's top-level statement. Returns "" if there can be none.
 
     Unless `multiprocessing` forks a worker directly, the worker imports the module again, and so repeats that statement.
     """
-    if caller.f_code.co_name != "<module>":
+    if caller.f_code.co_name != "<module>" or "multiprocessing" not in sys.modules or os.name != "posix":
         return ""
     # With the prefix `LABRYS_`, it would reach simulated runs, and make each differ.
     return f"_LABRYS_RECORDER_{zlib.crc32(os.fsencode(os.path.abspath(caller.f_code.co_filename)))}_{caller.f_lineno}"
@@ -194,8 +198,8 @@ class _Counters:
     CLIENTS = 0
     WRITERS = 1  # The processes that have written an event.
 
-    def __init__(self, first_client: int = 0) -> None:
-        self._counts = [first_client, 0]
+    def __init__(self) -> None:
+        self._counts = [0, 0]
 
     def __enter__(self) -> _Counters:
         return self

@@ -80,7 +80,8 @@ impl LedgerFile {
     pub fn open(out: &Path, subject: &mut Subject<'_>) -> Result<(LedgerFile, Vec<Entry>)> {
         let mut path = path_of(out, subject, subject.campaigns.values().map(TestOptions::to_toml))?;
         if subject.resume {
-            let earlier = begun_earlier(out, subject)?;
+            // A campaign that only this version accepts cannot have been begun by another.
+            let earlier = begun_earlier(out, subject).ok().flatten();
             if let Some(earlier) = earlier.filter(|earlier| *earlier == path || !path.exists()) {
                 path = earlier;
                 subject.campaigns.clone_from(&subject.earlier_campaigns);

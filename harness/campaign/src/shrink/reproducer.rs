@@ -196,10 +196,10 @@ impl Reproducer<'_, '_> {
         let mut attempts: Vec<_> = (0..self.repeats).map(|attempt| (whole, attempt)).collect();
         if self.config.capabilities().replays {
             // If a story was shown, try the original run first, so that the cause refers to the
-            // same execution. But trials at points depend on those before them, so a continuation
-            // that drops one would give the later ids to other faults.
+            // same execution. But handovers and trials at points depend on those before them, so a
+            // continuation that drops one would give the later ids to other faults.
             let trials = labrys_run::faults::planned(self.config)?.trials;
-            let is_fixed = trials.is_none_or(|trials| trials.first_crash().is_none());
+            let is_fixed = trials.is_none_or(|trials| !trials.are_adaptive());
             let position = if is_told && is_fixed { 0 } else { attempts.len() };
             attempts.insert(position, (self.config, 0));
         }

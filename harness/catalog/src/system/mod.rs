@@ -172,6 +172,9 @@ impl System {
         self.check_workload(&config.workload).map_err(|problem| invalid("--workload", problem))?;
         self.check_isolation_level(config).map_err(|problem| invalid("--consistency", problem))?;
         self.check_commands(config)?;
+        if config.fault_kinds()?.iter().any(FaultKind::is_handovers) && !self.knows_leaders() {
+            return Err(invalid("--nemesis", format!("`handovers`: {}", self.why_no_leaders())));
+        }
         Variables::check_spelling(
             &config.command.join(" "),
             &Variables::names_of(&self.description),

@@ -150,7 +150,9 @@ impl TestConfig {
                 name == "all" && (self.capabilities().starts_nodes || self.hosts.faults);
             for name in names {
                 let kind = self.parse_kind(name).map_err(|error| invalid("--nemesis", error))?;
-                let problem = self.why_unsupported(&Needs::of_kind(&kind));
+                let problem = self.why_unsupported(&Needs::of_kind(&kind)).or_else(|| {
+                    kind.is_handovers().then(|| self.why_unsupported(&Needs::of_crashes(&kind)))?
+                });
                 match problem.or_else(|| self.why_own_is_unsupported(kind.name())) {
                     Some(_) if skips_unsupported => {}
                     Some(problem) => return Err(invalid("--nemesis", problem)),

@@ -60,6 +60,11 @@ impl Needs {
         }
     }
 
+    /// Returns the needs of the kills that a kind of another family has among its steps.
+    pub(super) fn of_crashes(kind: &FaultKind) -> Needs {
+        Needs { name: kind.to_string(), family: Some(Family::Kill), ..Needs::default() }
+    }
+
     /// `which` tells the fault from others of its family, as in "fault 2 of the list".
     pub(super) fn of_fault(fault: &Fault, which: String) -> Needs {
         let family = fault.family();

@@ -91,15 +91,15 @@ impl TrialHost for TrialsOnCluster {
         (self.cluster.nodes_hit(fault), self.cluster.node_names().len())
     }
 
-    fn has_successor(&self) -> Option<bool> {
+    fn rivals(&self) -> Option<Vec<String>> {
         let old = self.driver.last_leader()?;
         let group = self.cluster.groups().into_iter().find(|group| group.nodes.contains(&old));
         // Asking the nodes now would make the run differ from the list of its faults.
         let mut leaders = self.cluster.primaries();
         leaders.retain(|node| group.as_ref().is_none_or(|group| group.nodes.contains(node)));
         let role = group.as_ref().map_or("", |group| &group.role);
-        let has_successor = leaders.iter().any(|node| *node != old);
-        self.cluster.system.knows_leaders_of(role).then_some(has_successor)
+        leaders.retain(|node| *node != old);
+        self.cluster.system.knows_leaders_of(role).then_some(leaders)
     }
 }
 

@@ -318,9 +318,8 @@ impl<'a> ActiveRun<'a> {
             &driver.ended(),
         );
         if implied.iter().any(|kind| matches!(kind.reach, Some(Reach::Disk | Reach::Data))) {
-            // A test may store a single value, but a workload or a service's driver stores many.
-            let has_load = config.workload != NO_WORKLOAD || config.has_command();
-            let is_busy = has_load && !config.has_own_test();
+            // A test or a driver may store a single value, but a workload stores many.
+            let is_busy = config.workload != NO_WORKLOAD && !config.has_own_test();
             let written = tokio::task::block_in_place(|| cluster.written_places(is_busy))?;
             written.into_iter().try_for_each(|wrote| self.record(wrote))?;
         }

@@ -90,7 +90,7 @@ pub(super) fn with_defaults(
     fresh_seed: Seed,
 ) -> Result<TestOptions, ConfigError> {
     let has_own_kinds = chosen.nemesis.is_some() || !chosen.capabilities().starts_nodes;
-    let has_own_rate = chosen.rate.is_some();
+    let own_load = (chosen.rate.is_some(), chosen.concurrency.is_some());
     let described = of_description(&chosen, system)?;
     let of_system = TestOptions {
         commands: Some(system.description.own_commands()),
@@ -101,7 +101,7 @@ pub(super) fn with_defaults(
     system.choose_timing_of_faults(&mut options)?;
     system.description.register_secrets(&options)?;
     if options.swarm == Some(true) {
-        options = randomized(options, has_own_rate, system, fresh_seed);
+        options = randomized(options, own_load, system, fresh_seed);
     }
     if options.nemesis.iter().flatten().any(|entry| FaultKind::name_in(entry) == HANDOVERS) {
         let missing = missing_families(system, options.testbed.unwrap_or_default());
@@ -154,7 +154,7 @@ fn of_description(chosen: &TestOptions, system: &System) -> Result<TestOptions, 
 
 fn randomized(
     options: TestOptions,
-    has_own_rate: bool,
+    (has_own_rate, has_own_concurrency): (bool, bool),
     system: &System,
     fresh_seed: Seed,
 ) -> TestOptions {
@@ -165,6 +165,9 @@ fn randomized(
     if has_own_rate {
         // A slow run lowers the description's rate, but not the same rate from the user.
         description.defaults.rate = None;
+    }
+    if has_own_concurrency {
+        description.defaults.concurrency = None;
     }
     swarm::randomize(options, seed, &description, machine)
 }

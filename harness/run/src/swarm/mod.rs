@@ -83,7 +83,7 @@ pub fn randomize(
     machine: Machine<'_>,
 ) -> TestOptions {
     let swarm = Swarm::new(&given, seed, description, machine).with_style();
-    swarm.with_latencies(given.clone().or(swarm.options()))
+    swarm.with_latencies(swarm.with_load_of_handovers(given.clone().or(swarm.options())))
 }
 
 /// Returns the value of `needs` for a run with handovers: the further kinds of faults that the
@@ -342,7 +342,7 @@ impl<'a> Swarm<'a> {
         let serving = self.description.client_node_count(nodes);
         let for_each_node =
             |threads: usize| serving.saturating_mul(threads).max(tables::MIN_THREADS_PER_KEY);
-        let least = for_each_node(2);
+        let least = self.least_threads(nodes);
         let (drawn, keys) = if self.has_handovers {
             (least, 1)
         } else {
@@ -369,6 +369,12 @@ impl<'a> Swarm<'a> {
         (keys.saturating_mul(per_key), keys)
     }
 
+    /// Returns the fewest client threads for one key.
+    fn least_threads(&self, nodes: usize) -> usize {
+        let serving = self.description.client_node_count(nodes);
+        serving.saturating_mul(2).max(tables::MIN_THREADS_PER_KEY)
+    }
+
     /// Returns the user's workload, or picks one by round robin over consecutive seeds. Most bugs
     /// show under only one workload, and ten independent samples would miss a given one a third of
     /// the time.
@@ -382,8 +388,12 @@ impl<'a> Swarm<'a> {
         if self.has_handovers {
             Swarm::keep_most_sensitive(&mut names);
         }
-        let choices: Vec<(u32, &String)> =
+        let mut choices: Vec<(u32, &String)> =
             names.into_iter().map(|name| (weight_of(name, self.description), name)).collect();
+        let is_lease = |name: &String| name == lease::NAME;
+        if self.is_turn_of_trials() && in_turn(&choices, self.turn).is_some_and(is_lease) {
+            choices.retain(|(_, name)| !is_lease(name));
+        }
         in_turn(&choices, self.turn).or(choices.first().map(|(_, name)| *name)).cloned()
     }
 
@@ -716,6 +726,9 @@ impl<'a> Swarm<'a> {
             self.given.nemesis.iter().flatten().map(|entry| FaultKind::name_in(entry)).collect();
         if names.contains("all") {
             names.extend(tolerated_families().map(|name| -> &str { name }));
+        }
+        if self.has_handovers {
+            names.extend(tables::KINDS_OF_HANDOVERS);
         }
         // Under libfaketime, the clock jumps slightly whenever its rate changes, so using it counts
         // as choosing `clock-jump`.

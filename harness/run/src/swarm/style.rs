@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use labrys_config::{NO_WORKLOAD, TestConfig};
+use labrys_config::{Concurrency, NO_WORKLOAD, TestConfig, TestOptions};
 use labrys_faults::plan::{FaultKind, HANDOVERS};
 use labrys_faults::types::Family;
 use labrys_workloads::lease;
@@ -67,6 +67,43 @@ impl Swarm<'_> {
             && self.has_family(Family::Kill)
             && !matches!(self.given.workload.as_deref(), Some(lease::NAME | NO_WORKLOAD))
             && self.description.workloads != [lease::NAME]
+            && !tables::KINDS_OF_HANDOVERS.iter().any(|name| self.is_ruled_out(name))
+    }
+
+    /// Returns whether a system option that is set must not be combined with this kind.
+    fn is_ruled_out(&self, kind: &str) -> bool {
+        self.description.options.iter().any(|(name, option)| {
+            let mut choices = option.draw.iter().filter(|it| it.unless.iter().any(|it| it == kind));
+            choices.any(|choice| {
+                self.given
+                    .option
+                    .iter()
+                    .flatten()
+                    .any(|set| *set == format!("{name}={}", choice.value))
+            })
+        })
+    }
+
+    /// Returns whether the run must have trials, so that a series of three has each style.
+    pub(super) fn is_turn_of_trials(&self) -> bool {
+        !self.has_handovers && self.turn.is_multiple_of(2) && self.may_hand_over()
+    }
+
+    /// Lowers the load that the description has set for its other runs.
+    pub(super) fn with_load_of_handovers(&self, mut options: TestOptions) -> TestOptions {
+        let described = &self.description.defaults;
+        if self.has_handovers && options.rate == described.rate {
+            options.rate = options.rate.filter(|rate| *rate > 0.0 && *rate < tables::SLOW_RATE);
+            options.rate.get_or_insert(tables::SLOW_RATE);
+        }
+        if self.has_handovers && options.concurrency == described.concurrency {
+            let nodes = options.nodes.expect("it has been drawn");
+            let least = self.least_threads(nodes) * options.key_count.expect("it has been drawn");
+            let threads =
+                options.concurrency.map_or(least, |given| given.threads(nodes).min(least));
+            options.concurrency = Some(Concurrency::Threads(threads));
+        }
+        options
     }
 
     /// Returns whether the run is a list of trials. A lease is at stake only under faults that
@@ -103,7 +140,11 @@ impl Swarm<'_> {
         let kinds = tables::NEEDS_OF_HANDOVERS.iter();
         let kinds = kinds.filter(|(family, name)| {
             let has_files = *family == Family::Network || self.description.has_data_directory();
-            has_files && self.has_family(*family) && self.has_kind(name, tables::NODES_FOR_TRIALS)
+            let is_ruled_out = self.is_ruled_out(name) || self.is_ruled_out(family.name());
+            has_files
+                && !is_ruled_out
+                && self.has_family(*family)
+                && self.has_kind(name, tables::NODES_FOR_TRIALS)
         });
         kinds.map(|(_, name)| (*name).to_owned()).collect()
     }

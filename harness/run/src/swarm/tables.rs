@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use labrys_config::InboundCut;
+use labrys_faults::plan::HANDOVERS;
 use labrys_faults::types::Family;
 
 /// Cluster sizes. Seven is left out: on a small machine, faults then take so long to apply that
@@ -168,6 +169,9 @@ pub const OTHER_TRIALS: [&[(Family, &str)]; 2] = [
 
 /// How many of the kinds for a system's roles, clocks and own faults precede [`OTHER_TRIALS`].
 pub const CALLED_FOR_FIRST: usize = 2;
+
+/// The names by which an option's `unless` rules out all handovers.
+pub const KINDS_OF_HANDOVERS: [&str; 3] = [HANDOVERS, "partition", "kill"];
 
 /// What handovers use besides partitions and kills, each with the family that a system must
 /// tolerate.

@@ -543,7 +543,7 @@ fn with_leader(text: &str, seed: u64) -> TestOptions {
 #[test]
 fn any_three_seeds_in_a_row_have_each_style() {
     let style = |seed| {
-        let config = with_leader("workload = 'set'", seed).resolve(Seed(seed)).unwrap();
+        let config = with_leader("", seed).resolve(Seed(seed)).unwrap();
         Style::of(&config).unwrap()
     };
     for first in (0..30).chain([20_270_109_000_000]) {
@@ -563,5 +563,29 @@ fn handovers_get_the_most_sensitive_workload_and_few_clients_unless_the_user_has
         let config = with_leader(text, seed).resolve(Seed(seed)).unwrap();
         assert_eq!(Style::of(&config), Some(Style::Handovers));
         assert_eq!((&*config.workload, config.nodes, config.threads()), (workload, 3, 6));
+    }
+}
+
+#[test]
+fn handovers_respect_what_an_option_rules_out_and_lower_the_load_of_a_description() {
+    let system = "port = 1\nclient = 'x'\nstart = ['x', '{data}']\nfaults = ['power-cut']\n\
+                  defaults = { rate = 300.0, concurrency = 20 }\n\
+                  [options.sync]\nhelp = 'x'\n\
+                  draw = [{ value = 'no', unless = ['power-cut'] }, \
+                  { value = 'volatile', unless = ['kill'] }]";
+    let description = Description::parse(system, Path::new("system.toml")).unwrap();
+    let machine = Machine { can_hand_over: true, ..without(&[]) };
+    let run = |text, seed| {
+        randomize(given(text).or(description.defaults.clone()), Seed(seed), &description, machine)
+    };
+    for seed in [3, 6, 9, 12] {
+        let options = run("", seed);
+        assert_eq!(options.option, Some(vec!["sync=no".to_owned()]));
+        assert_eq!(needs_of_handovers(&options, &description, machine), ["network-delay"]);
+        assert_eq!(
+            (options.rate, options.concurrency),
+            (Some(30.0), Some(Concurrency::Threads(6)))
+        );
+        assert_ne!(run("option = ['sync=volatile']", seed).nemesis, options.nemesis);
     }
 }

@@ -38,7 +38,7 @@ pub struct Resolver {
     corrupted: BTreeSet<String>,
     /// The leader's index for each sequence, by the sequence's start time.
     leaders: BTreeMap<u64, usize>,
-    /// The name of the leader of the latest sequence.
+    /// The name of the leader whose links a sequence has hit last.
     last_leader: Option<String>,
 }
 
@@ -55,7 +55,7 @@ impl Resolver {
         }
     }
 
-    /// Returns the node that was the leader for the latest sequence.
+    /// Returns the leader whose links a sequence has hit last.
     pub fn last_leader(&self) -> Option<&str> {
         self.last_leader.as_deref()
     }
@@ -71,13 +71,16 @@ impl Resolver {
     /// faults.
     pub fn resolve(&mut self, planned: &Scheduled, view: View) -> Fault<Nodes> {
         let Scheduled { fault, sequence_at_ms, .. } = planned;
-        let leader = || {
-            let leader = view.leader_for_sequence(self.last_leader.as_deref(), &mut self.rng);
-            self.last_leader = view.nodes.get(leader).cloned();
-            leader
-        };
+        let leader = || view.leader_for_sequence(self.last_leader.as_deref(), &mut self.rng);
         let leader_of_sequence =
             sequence_at_ms.map(|at_ms| *self.leaders.entry(at_ms).or_insert_with(leader));
+        // Only these keep their sequence in a list of the run's faults.
+        if let Some(leader) = leader_of_sequence
+            && planned.is_relative_to_leader()
+            && matches!(fault, Fault::Partition(_) | Fault::Network { .. })
+        {
+            self.last_leader = view.nodes.get(leader).cloned();
+        }
         let view = View {
             leader_of_sequence,
             corrupted: self.corrupted.iter().cloned().collect(),

@@ -239,7 +239,7 @@ impl FaultDriver {
         lock(&self.0.state).planned.get(&id).cloned()
     }
 
-    /// Returns the node that was the leader for the latest sequence of faults.
+    /// Returns the leader whose links a sequence of faults has hit last.
     pub(crate) fn last_leader(&self) -> Option<String> {
         lock(&self.0.state).resolver.last_leader().map(str::to_owned)
     }

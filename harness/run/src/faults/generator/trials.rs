@@ -33,9 +33,9 @@ pub(crate) trait TrialHost: Send {
     /// Returns on how many nodes a fault has fired at its point, and the number of all nodes.
     fn fired(&self, fault: &Scheduled) -> (usize, usize);
 
-    /// Returns whether another node has taken over from the leader that the last trial began with.
-    /// `None` if Labrys cannot tell.
-    fn has_successor(&self) -> Option<bool>;
+    /// Returns the nodes that claim to lead the group of the last trial's leader, apart from that
+    /// one. `None` if Labrys cannot tell.
+    fn rivals(&self) -> Option<Vec<String>>;
 }
 
 /// How far the nemesis and the clients have come.
@@ -89,6 +89,9 @@ pub(crate) struct RunningTrials {
     recovery_ms: Option<u64>,
     /// The ids of the faults that slow down links and disks during all handovers.
     slow_faults: Vec<u64>,
+    /// The nodes that have claimed to lead all through the current handover. An earlier leader may
+    /// not know yet that it was replaced.
+    stale_rivals: Option<Vec<String>>,
     /// When the current handover was first seen to have changed the leader.
     succeeded_ms: Option<u64>,
     /// When to look at the current trial again.
@@ -117,6 +120,7 @@ impl RunningTrials {
             exposure: None,
             rest_ms: 0,
             slow_faults: Vec::new(),
+            stale_rivals: None,
             succeeded_ms: None,
             polls_at_ms: 0,
         }
@@ -198,7 +202,7 @@ impl RunningTrials {
             return;
         }
         self.polls_at_ms = next_poll_ms(now_ms);
-        if self.succeeded_ms.is_none() && self.host.has_successor() == Some(true) {
+        if self.succeeded_ms.is_none() && self.has_successor() == Some(true) {
             self.succeeded_ms = Some(now_ms);
         }
         if self.succeeded_ms.is_some_and(|succeeded_ms| now_ms >= succeeded_ms + reign_ms) {
@@ -207,13 +211,22 @@ impl RunningTrials {
         }
     }
 
+    /// Returns whether a node has begun to lead during the current handover, if Labrys can tell.
+    fn has_successor(&mut self) -> Option<bool> {
+        let rivals = self.host.rivals()?;
+        let stale = self.stale_rivals.get_or_insert_with(|| rivals.clone());
+        stale.retain(|node| rivals.contains(node));
+        Some(rivals.len() > stale.len())
+    }
+
     /// Tells the handovers whether the one that has just ended has changed the leader.
     fn end_handover(&mut self) {
-        self.succeeded_ms = None;
-        if self.has_begun()
-            && let Some(handovers) = self.trials.handovers()
-            && let Some(has_changed) = self.host.has_successor()
-        {
+        if !self.has_begun() || self.trials.handovers().is_none() {
+            return;
+        }
+        let has_changed = self.succeeded_ms.take().map(|_| true).or_else(|| self.has_successor());
+        self.stale_rivals = None;
+        if let Some((handovers, has_changed)) = self.trials.handovers().zip(has_changed) {
             handovers.note(has_changed);
         }
     }
@@ -261,7 +274,7 @@ impl RunningTrials {
             }
         } else if is_over {
             self.state = State::Done;
-        } else if let Some(hold_ms) = self.trials.handovers().and_then(|it| it.hold_ms()) {
+        } else if let Some(hold_ms) = self.trials.handovers().and_then(|it| it.hold_ms(now_ms)) {
             let patience_ms = HOLDS_OF_STARVATION * hold_ms;
             if progress.starved_ms < patience_ms || waited_ms >= patience_ms {
                 self.begin_trial(now_ms, recovery_ms, timeline);

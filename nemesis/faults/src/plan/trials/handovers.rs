@@ -137,7 +137,8 @@ pub struct Handovers {
     longest_hold_ms: u64,
     /// When the last one must have ended.
     until_ms: u64,
-    /// The rest of the round.
+    /// The way of the current one, and the rest of the round.
+    way: Way,
     ways: Vec<Way>,
     /// How many have changed the leader, and how many have not.
     changes: u64,
@@ -161,6 +162,7 @@ impl Handovers {
             hold_ms,
             longest_hold_ms: hold_ms.max(until_ms / 6),
             until_ms,
+            way: Way::Isolated,
             ways: Vec::new(),
             changes: 0,
             misses: 0,
@@ -169,9 +171,9 @@ impl Handovers {
         }
     }
 
-    /// Returns the hold, once a handover has changed the leader.
-    pub fn hold_ms(&self) -> Option<u64> {
-        (self.changes > 0).then_some(self.hold_ms)
+    /// Returns the hold, if a handover has changed the leader and there is time for another.
+    pub fn hold_ms(&self, now_ms: u64) -> Option<u64> {
+        (self.changes > 0 && self.has_time(now_ms)).then_some(self.hold_ms)
     }
 
     /// Returns how long the current handover may go on once a successor has been seen. That gives
@@ -186,6 +188,10 @@ impl Handovers {
 
     /// Notes whether the last handover has changed the leader, and adapts the hold.
     pub fn note(&mut self, has_changed: bool) {
+        // Many systems keep a leader whose messages all arrive, however late.
+        if self.way == Way::Lagging && !has_changed {
+            return;
+        }
         let (shorter, longer) = if self.is_searching() { SEARCH_PERCENTS } else { STEADY_PERCENTS };
         let percent = if has_changed { shorter } else { longer };
         self.hold_ms =
@@ -244,6 +250,7 @@ impl Handovers {
         } else {
             (self.next_way(rng), self.hold_ms * rng.random_range(70..=140) / 100)
         };
+        self.way = way;
         self.reign_ms = rng.random_range(0..=hold_ms / 3);
         let window = Window { node_count: self.node_count, duration_ms: hold_ms.max(1) };
         let mut steps = way.steps(rng, window, self.cuts_power());
@@ -312,7 +319,7 @@ mod tests {
     #[test]
     fn a_system_without_failover_gets_short_faults_on_fast_links() {
         let (handovers, faults) = performed(&ALL, u64::MAX, 1);
-        assert_eq!((handovers.hold_ms(), handovers.hold_ms), (None, 1_500));
+        assert_eq!((handovers.hold_ms(0), handovers.hold_ms), (None, 1_500));
         assert!(faults.iter().all(|fault| fault.target() != Some(&Target::All)));
     }
 }

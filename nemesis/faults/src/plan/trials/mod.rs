@@ -190,7 +190,8 @@ impl Trials {
             .max(MINIMUM_INTERVAL_MS);
         let handovers = kinds.iter().find(|kind| kind.is_handovers()).map(|kind| {
             let others_ms = (kinds.len() as u64 - 1) * UNITS_OF_TRIAL * unit_ms;
-            let until_ms = config.time_limit_ms - others_ms.min(config.time_limit_ms / 4);
+            let until_ms = config.time_limit_ms
+                - others_ms.min(config.time_limit_ms / if has_only_trials { 2 } else { 4 });
             let node_count = config.window(kind, unit_ms).node_count;
             Handovers::new(node_count, config.prepared.clone(), unit_ms, until_ms)
         });
@@ -231,6 +232,11 @@ impl Trials {
         self.config.kinds.retain(&is_kept);
         self.lasting.retain(&is_kept);
         self.handovers.take_if(|_| !self.config.kinds.iter().any(FaultKind::is_handovers));
+    }
+
+    /// Returns whether a trial depends on those before it, so that dropping one changes the rest.
+    pub fn are_adaptive(&self) -> bool {
+        self.first_crash().is_some() || self.handovers.is_some()
     }
 
     /// Returns its handovers, while they go on.
