@@ -90,9 +90,9 @@ pub const FAILOVER_TIME: Duration = Duration::from_secs(1);
 /// Redis runs had no failover.
 pub const TIME_LIMIT: u32 = 30;
 
-/// The same for a run of handovers, and the most that this adds. A new leader takes up to four
+/// The same for a run of handovers, and the most that this adds. A new leader takes up to six
 /// failover times, and a run should see about twenty.
-pub const TIME_LIMIT_OF_HANDOVERS: (u32, Duration) = (90, Duration::from_secs(30));
+pub const TIME_LIMIT_OF_HANDOVERS: (u32, Duration) = (120, Duration::from_secs(30));
 
 /// Minimum and maximum duration of a run with faults. The maximum gives a slow system fewer
 /// failovers in each run, but more runs.
