@@ -202,7 +202,7 @@ fn an_option_of_another_testbed_is_refused_unless_its_run_is_moved_from_there() 
     {
         let key = name_of(campaign).trim();
         assert!(run(SYSTEM, parsed(flags), campaign, "").unwrap_err().starts_with(key));
-        let campaign = format!("{campaign}\ntestbed = '{moved_from}'");
+        let campaign = format!("{campaign}\ntestbed = '{moved_from}'\nswarm = false");
         let config = run(SYSTEM, parsed(flags), &campaign, "").expect("a configuration");
         assert_eq!((config.link_latency.as_nanos(), config.disk), (0, DiskKind::Journaled));
     }

@@ -20,10 +20,9 @@ pub(super) fn advice(run: &Finished<'_>, directory: &RunDirectory) -> Option<Str
         let short = faultless::without_faults(config, Duration::ZERO);
         let experiment = Experiment { is_only_measured: true, ..Experiment::default() };
         let request = run.request.related(&short, Purpose::Experiment(experiment));
-        let (result, _files) = run.further(directory, request).ok()?;
-        Some(faultless::is_pass(&result))
+        run.further(directory, request).is_ok_and(|(result, _files)| faultless::is_pass(&result))
     };
-    let is_to_blame = passes(&run.config.with_date_of_today()?)? && !passes(run.config)?;
+    let is_to_blame = passes(&run.config.with_date_of_today()?) && !passes(run.config);
     // An interrupted run has not passed, whatever its date.
     (is_to_blame && !run.is_over()).then(|| {
         format!(

@@ -466,7 +466,8 @@ mod tests {
             let of = |node_count, duration_ms| {
                 generate(&mut Seed(1).rng(), Window { node_count, duration_ms })
             };
-            let needs_peers = name.contains("partition") || name == "power-cut-leader-last";
+            let needs_peers = name.contains("partition")
+                || ["power-cut-leader-last", "handovers"].contains(&name);
             assert_eq!(of(1, 1_000).is_empty(), needs_peers, "{name}");
             assert!(of(5, 1).iter().all(|part| part.duration_ms == 1), "{name}");
         }

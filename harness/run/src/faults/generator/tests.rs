@@ -156,8 +156,8 @@ fn faults_end_early_and_are_skipped_while_the_outage_budget_is_spent() {
     let expected = [
         (1_000, "apply", 0),
         (2_000, "apply", 1),
-        (8_000, "undo", 1),
         (8_000, "undo", 0),
+        (8_000, "undo", 1),
         (27_000, "apply", 3),
         (27_900, "undo", 3),
     ];

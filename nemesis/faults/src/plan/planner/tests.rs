@@ -252,7 +252,10 @@ fn empty_fault_free_periods_and_extreme_values_are_accepted() {
 
 prop_compose! {
     fn any_config()(
-        kinds in proptest::sample::subsequence(FaultKind::all().collect::<Vec<_>>(), 0..6),
+        kinds in proptest::sample::subsequence(
+            FaultKind::all().filter(|kind| !kind.is_in_trials()).collect::<Vec<_>>(),
+            0..6,
+        ),
         interval_ms in prop_oneof![Just(0_u64), 0..20_000_u64],
         failover_ms in 0..2_000_u64,
         time_limit_ms in 0..120_000_u64,
