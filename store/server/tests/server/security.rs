@@ -218,7 +218,7 @@ fn client_needs_both_the_certificate_and_the_token() {
         // so retry. `ctl` reports only the error of its last attempt, so many short runs are more
         // likely to show the alert than one long run.
         for timeout_ms in
-            ["1000"].into_iter().chain(["20", "20", "20", "20", "100"].into_iter().cycle())
+            ["1000"].into_iter().chain(["20", "20", "50", "100", "300"].into_iter().cycle())
         {
             let refused = nodes.ctl(&files, timeout_ms, &["put", "stolen", "1"]);
             let text = String::from_utf8(refused.stderr).unwrap();
