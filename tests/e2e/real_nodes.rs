@@ -95,7 +95,8 @@ fn the_run_on_real_nodes_passes_where_labrys_test_does_and_changes_no_file() {
     let outside = outside.path();
     fs::write(outside.join("input"), "").unwrap();
     let needs = format!(
-        "sleep 1.2 && [ -n \"$SETTING\" ] && [ \"$TZ\" != UTC0 ] && cd {} && [ -e input ] && touch output",
+        "sleep 1.2 && [ -n \"$SETTING\" ] && [ \"$TZ\" != UTC0 ] && \
+         cd {} && [ -e input ] && touch output",
         outside.display()
     );
     let project = project(&[("test.sh", &needs)]);

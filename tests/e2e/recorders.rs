@@ -164,7 +164,8 @@ fn clients_that_one_run_starts_in_turn_keep_each_others_parts() {
     let set_up = "javac -d . $SDK/java/labrys/History.java $WORKERS/Workers.java && \
                   cp $WORKERS/workers.cjs a.test.cjs && cp $WORKERS/workers.py . && \
                   echo 'node a.test.cjs; python3 workers.py 2; java Workers 2' > clients && \
-                  echo 'def test(): assert not __import__(\"os\").system(\"sh clients\")' > t.py && \
+                  echo 'def test(): assert not __import__(\"os\").system(\"sh clients\")' \
+                  > t.py && \
                   echo 'require(\"child_process\").execSync(\"sh clients\")' > t.cjs";
     for runner in ["pytest-3 -q t.py", "node --test t.cjs", "LABRYS_TEST_RUN=run-$$ sh clients"] {
         keeps_all_parts_of_one_run(set_up, &format!("PYTHONPATH=$SDK/python {runner}"));

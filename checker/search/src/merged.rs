@@ -9,11 +9,13 @@
 //! **Invariant.** For each real configuration (s, D) at the current level, s is kept, and
 //! `must` ⊆ D ⊆ `may`.
 //!
-//! - *A step* applies some x that is not in D, and so not in `must`. The merged search takes that step too,
-//!   with x added to both sets. Merging into the next state only widens `may` and narrows `must`.
+//! - *A step* applies some x that is not in D, and so not in `must`. The merged search takes that
+//!   step too, with x added to both sets. Merging into the next state only widens `may` and narrows
+//!   `must`.
 //! - *A completion* of x keeps the real configurations with x in D. Their states have x in `may`,
-//!   and only other states are dropped. Each of them applied x in a step that the merged search took, so D
-//!   contains what `must` held after *every* such step (`needs`), and that is added to `must`.
+//!   and only other states are dropped. Each of them applied x in a step that the merged search
+//!   took, so D contains what `must` held after *every* such step (`needs`), and that is added to
+//!   `must`.
 //!
 //! So if no state is left, no order gets past this completion. This assumes nothing about the
 //! model, and uses none of its declarations.

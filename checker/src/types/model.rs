@@ -146,8 +146,8 @@ pub trait Model: Send + Sync {
     /// only if [`Model::step`] returned `None`.
     fn refusal(&self, state: &Self::State, call: &Self::Call) -> String;
 
-    /// Names what went wrong if `call` is illegal in `state`, where its [`ClassCall`] and its accesses
-    /// do not tell. Used only for explanations.
+    /// Names what went wrong if `call` is illegal in `state`, where its [`ClassCall`] and its
+    /// accesses do not tell. Used only for explanations.
     fn anomaly(&self, _state: &Self::State, _call: &Self::Call) -> Option<Anomaly> {
         None
     }

@@ -198,7 +198,8 @@ pub struct Failure {
     pub obstacle: Option<Obstacle>,
 }
 
-/// What only a campaign knows about a run: where it has placed it, and what further runs have shown.
+/// What only a campaign knows about a run: where it has placed it, and what further runs have
+/// shown.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct InCampaign {
     /// The run that shows each violation, if the result stands for several runs.

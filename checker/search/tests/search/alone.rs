@@ -1,5 +1,6 @@
-//! Compares the guided search, the merged search and the proofs from independent values with brute force,
-//! each by itself; and counts their steps on histories that the other searches cannot decide.
+//! Compares the guided search, the merged search and the proofs from independent values with brute
+//! force, each by itself; and counts their steps on histories that the other searches cannot
+//! decide.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -63,13 +63,13 @@ pub(crate) struct Checked {
     pub peak_bytes: usize,
 }
 
-/// An operation's interval and its [`ClassCall`], such as a read or an append; `None` if it has no role.
-/// Intervals are closed: one operation precedes another only if it completed *strictly* before the
-/// other was invoked.
+/// An operation's interval and its [`ClassCall`], such as a read or an append; `None` if it has no
+/// role. Intervals are closed: one operation precedes another only if it completed *strictly*
+/// before the other was invoked.
 ///
 /// An incomplete operation either never takes effect, or takes effect after its invocation and
-/// returns the result recorded in its `ClassCall`. This includes reads and removals: in a prefix of a
-/// history, an operation in flight has the result that it returned later.
+/// returns the result recorded in its `ClassCall`. This includes reads and removals: in a prefix of
+/// a history, an operation in flight has the result that it returned later.
 pub(crate) type ClassInterval<'c> = Interval<Option<ClassCall<'c>>>;
 
 /// Decides `operations` and locates any violation. Returns `None` if no algorithm applies.

@@ -1,9 +1,10 @@
 //! Sets. O(n log n), plus the total size of the whole-set reads.
 //!
 //! Two kinds of histories are decided. In the first, nothing is removed; values may be inserted
-//! repeatedly and observed by [`ClassCall::Members`] or [`ClassCall::Contains`]. In the second, there is no
-//! whole-set read ([`ClassCall::Members`]), and a value that is removed has exactly one removal and at
-//! most one insertion. Incomplete operations are optional, and incomplete observations are dropped.
+//! repeatedly and observed by [`ClassCall::Members`] or [`ClassCall::Contains`]. In the second,
+//! there is no whole-set read ([`ClassCall::Members`]), and a value that is removed has exactly one
+//! removal and at most one insertion. Incomplete operations are optional, and incomplete
+//! observations are dropped.
 //!
 //! **Without removals**, an order is legal if and only if each observation of a value's presence
 //! follows one of its insertions, and each observation of its absence precedes all of them. The

@@ -84,7 +84,8 @@ pub(super) fn listed(schedule: &[InjectedFault]) -> Vec<(&InjectedFault, TimedFa
                 && other.sequence_at_ms == planned.sequence_at_ms
                 && other.is_relative_to_leader()
         };
-        // A handover prefers another leader than the last, which a fault outside a sequence does not.
+        // A handover prefers another leader than the last, which a fault outside a sequence does
+        // not.
         let may_be_handover = matches!(planned.fault, Fault::Partition(_) | Fault::Network { .. });
         if may_be_handover
             || plan.iter().any(shares_leader)

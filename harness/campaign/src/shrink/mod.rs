@@ -10,9 +10,9 @@
 //! only if it still has the same violation.
 //!
 //! A candidate that still has the bug may pass a run by chance, so each candidate is run several
-//! times. The [`Search`] reaches the testbed only through the trait [`Attempts`], which [`Shrinker`]
-//! implements. That has three parts: `reproducer` finds a run to start from, `executor` performs
-//! runs within the budget, and `wanted` says which violation counts.
+//! times. The [`Search`] reaches the testbed only through the trait [`Attempts`], which
+//! [`Shrinker`] implements. That has three parts: `reproducer` finds a run to start from,
+//! `executor` performs runs within the budget, and `wanted` says which violation counts.
 
 mod cause;
 mod excerpts;

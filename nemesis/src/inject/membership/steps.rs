@@ -347,7 +347,8 @@ mod tests {
             let mut rng = Seed(seed).rng();
             let mut cluster = cluster(5);
             for (number, role_index) in goals {
-                let wanted = [Standing::Out, Standing::Learner, Standing::Voter][usize::from(role_index)];
+                let standings = [Standing::Out, Standing::Learner, Standing::Voter];
+                let wanted = standings[usize::from(role_index)];
                 cluster.want(&format!("n{number}"), wanted);
                 // Sometimes the goal changes before it is reached.
                 for _ in 0..rng.random_range(0..60) {

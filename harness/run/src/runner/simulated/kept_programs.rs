@@ -1,5 +1,6 @@
 //! Copies of the user's own programs in the directory of an invalid run. They let a later replay
-//! compare a changed system with the old, so that no run has to measure in advance how often it fails.
+//! compare a changed system with the old, so that no run has to measure in advance how often it
+//! fails.
 
 use std::collections::BTreeSet;
 use std::fs;
