@@ -20,8 +20,7 @@ use crate::doctor::missing_families;
 use crate::swarm;
 
 /// Merges the `flags` with the `campaign`, if there is one. Unless `swarm` is set, the unset
-/// options are randomized without a campaign, or if it leaves the faults
-/// open.
+/// options are randomized without a campaign, or if it leaves the faults open.
 ///
 /// If the flags move a campaign from the testbed that it names to another, what only its own
 /// testbed has is left behind. That is how a simulated run is tried on real nodes, and vice versa.
