@@ -21,5 +21,8 @@ if __name__ == "__main__":
         pass
     with multiprocessing.get_context(sys.argv[1]).Pool(3) as pool:
         pool.map(client, range(6))
-    with History("history.jsonl").operation("write", "k", "in a second part"):
+    history = History("history.jsonl")
+    with history.operation("write", "k", "second"):
         pass
+    with history.operation("read", "k") as last:
+        last.result = "second"
