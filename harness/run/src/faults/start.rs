@@ -91,6 +91,10 @@ impl TrialHost for TrialsOnCluster {
         (self.cluster.nodes_hit(fault), self.cluster.node_names().len())
     }
 
+    fn has_leader(&self) -> bool {
+        !self.cluster.primaries().is_empty()
+    }
+
     fn rivals(&self) -> Option<Vec<String>> {
         let old = self.driver.last_leader()?;
         let group = self.cluster.groups().into_iter().find(|group| group.nodes.contains(&old));

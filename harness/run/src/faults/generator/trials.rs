@@ -33,6 +33,9 @@ pub(crate) trait TrialHost: Send {
     /// Returns on how many nodes a fault has fired at its point, and the number of all nodes.
     fn fired(&self, fault: &Scheduled) -> (usize, usize);
 
+    /// Returns whether any node has last claimed to lead.
+    fn has_leader(&self) -> bool;
+
     /// Returns the nodes that claim to lead the group of the last trial's leader, apart from that
     /// one. `None` if Labrys cannot tell.
     fn rivals(&self) -> Option<Vec<String>>;
@@ -276,6 +279,10 @@ impl RunningTrials {
             self.state = State::Done;
         } else if let Some(hold_ms) = self.trials.handovers().and_then(|it| it.hold_ms(now_ms)) {
             let patience_ms = HOLDS_OF_STARVATION * hold_ms;
+            // One fault after another could keep an election from ever ending.
+            if waited_ms < hold_ms && !self.host.has_leader() {
+                return;
+            }
             if progress.starved_ms < patience_ms || waited_ms >= patience_ms {
                 self.begin_trial(now_ms, recovery_ms, timeline);
             } else if waited_ms >= patience_ms / 2 {

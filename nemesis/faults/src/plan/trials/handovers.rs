@@ -215,9 +215,11 @@ impl Handovers {
     }
 
     fn slow_faults(&self) -> Vec<Fault> {
-        let sync_ms = (self.hold_ms / HOLD_PER_SYNC_DELAY).max(1);
+        // A long hold may come from split votes, which slower links would only make more likely.
+        let hold_ms = self.hold_ms.min(self.first_hold_ms);
+        let sync_ms = (hold_ms / HOLD_PER_SYNC_DELAY).max(1);
         let mut faults = vec![
-            delay(Target::All, self.hold_ms / HOLD_PER_LINK_DELAY),
+            delay(Target::All, hold_ms / HOLD_PER_LINK_DELAY),
             Fault::Disk { target: Target::All, fault: DiskFault::SlowSyncMs(sync_ms) },
         ];
         faults.retain(|fault| self.families.contains(&fault.family()));
