@@ -6,6 +6,7 @@ use std::path::Path;
 use anyhow::Result;
 use labrys_bench::table;
 use labrys_checker::verdict::Validity;
+use labrys_config::Checks;
 use labrys_run::runner::RunRequest;
 use labrys_run::swarm::Style;
 use labrys_store_simulator::defects::DefectFile;
@@ -80,9 +81,9 @@ pub fn run(files: &[&'static DefectFile], arguments: &Arguments) -> Result<u8> {
 
 fn perform(file: &DefectFile, seed: u64, out: &Path) -> Result<Run> {
     let system = if file.defect.is_sharded() { "labrys-sharded" } else { "labrys-store" };
-    let flags =
-        ["--testbed=sim", "--checks=black-box", "--system", system, "--defect", file.name()];
-    let request = RunRequest::for_measuring(flags, out)?.with_seed(seed);
+    let flags = ["--testbed=sim", "--system", system, "--defect", file.name()];
+    let mut request = RunRequest::for_measuring(flags, out)?.with_seed(seed);
+    request.options.checks = Some(Checks::BlackBox);
     let style = Style::of(&request.configure()?.0).map(|style| style.to_string());
     let before_s = cpu_of_children_s()?;
     let result = tester().run_quietly(&request);
