@@ -84,7 +84,7 @@ impl Swarm<'_> {
         })
     }
 
-    /// Returns whether the run must have trials, so that a series of three has each style.
+    /// Returns whether the run must have trials, so that any three seeds have each style.
     pub(super) fn is_turn_of_trials(&self) -> bool {
         !self.has_handovers && self.turn.is_multiple_of(2) && self.may_hand_over()
     }

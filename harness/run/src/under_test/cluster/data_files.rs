@@ -189,7 +189,7 @@ impl DataFiles {
 }
 
 /// Returns a name without its digits, by which the segments of a file differ.
-fn series_of(name: &Path) -> String {
+fn name_without_numbers(name: &Path) -> String {
     name.to_string_lossy().chars().filter(|character| !character.is_ascii_digit()).collect()
 }
 
@@ -240,7 +240,7 @@ impl Cluster {
         };
         // What one node reads back is data on the others too, although they have not restarted.
         let read_back = all.iter().flat_map(|files| &files.read_back);
-        let data: BTreeSet<String> = read_back.map(|name| series_of(name)).collect();
+        let data: BTreeSet<String> = read_back.map(|name| name_without_numbers(name)).collect();
         let has_disk_faults = self.settings.disk_faults || self.settings.reboots;
         let circumstances = Circumstances {
             crashes: Vec::new(),
@@ -249,7 +249,8 @@ impl Cluster {
         };
         for files in all {
             let node = files.host.name();
-            for (name, lines) in files.suspects.iter().filter(|it| !data.contains(&series_of(it.0)))
+            for (name, lines) in
+                files.suspects.iter().filter(|it| !data.contains(&name_without_numbers(it.0)))
             {
                 let own: Vec<&str> =
                     lines.iter().map(String::as_str).filter(|line| !is_sent(line)).collect();
