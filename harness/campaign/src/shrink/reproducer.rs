@@ -164,13 +164,20 @@ impl Reproducer<'_, '_> {
     /// faults as a list.
     fn read(&mut self, path: &Path) -> anyhow::Result<(TestConfig, Original)> {
         // The check of a fix may be invalid, but its violation is in another run.
-        let directory = RunDirectory::open(path)?.first_run();
+        let whole = RunDirectory::open(path)?;
+        let directory = whole.first_run();
         let recorded = directory.read_config()?;
         let violations = violations_of_run(&recorded, &directory)?;
         let names: Vec<String> =
             violations.iter().map(|failed| failed.violation.id.to_string()).collect();
         if names.is_empty() {
-            let problem = "nothing to shrink, because the run has no violation".to_owned();
+            let problem = if whole.has_first_run() {
+                "nothing to shrink in the check of a fix. If it has found a violation, shrink the \
+                 run that it has printed"
+            } else {
+                "nothing to shrink, because the run has no violation"
+            };
+            let problem = problem.to_owned();
             bail!(ConfigError::System { path: path.to_owned(), problem });
         }
         let Some(failed) = self.shrinker.wanted.choose(violations) else {
