@@ -38,9 +38,9 @@ mod types;
 
 pub use builtin::{catalog, declaration, inference, models, transactions, workload_checkers};
 pub use linearizable::removal;
-pub use run::{coverage, invariants, statistics};
+pub use run::{availability, coverage, invariants, nodes, statistics};
 pub use support::delta;
-pub use types::{access, class, initial, model, observer, spec, verdict, violation};
+pub use types::{access, class, initial, lasting, model, observer, spec, verdict, violation};
 
 pub use builtin::catalog::ModelId;
 pub use builtin::transactions::Isolation;

@@ -125,6 +125,15 @@ pub fn is_update(f: &str) -> bool {
     matches!(Signature::of(f).form, Form::Store | Form::Change)
 }
 
+/// Returns whether an operation is known to change the stored data if it succeeds, so that no
+/// replica or cache can answer it alone.
+#[must_use]
+pub fn is_write(f: &str, value: &Value) -> bool {
+    is_update(f)
+        || matches!(f, "acquire" | "send" | "grant")
+        || is_transaction(value) && MicroOp::all_in(value).any(|step| step.f != "r")
+}
+
 /// A micro-operation of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MicroOp<'v> {

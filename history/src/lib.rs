@@ -74,7 +74,7 @@ pub use events::Events;
 pub use formats::Format;
 pub use formats::csv::{BOOLEAN_WORDS, NULL_WORDS};
 pub use formats::table::Table;
-pub use functions::{FUNCTIONS, MicroOp, is_read, is_update, only_returns};
+pub use functions::{FUNCTIONS, MicroOp, is_read, is_update, is_write, only_returns};
 pub use history::History;
 pub use input::{File, Input, read_start};
 pub use items::Items;

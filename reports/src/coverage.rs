@@ -70,8 +70,7 @@ pub(crate) fn late_passes(facts: &Facts<'_>) -> Vec<String> {
     passes.map(ToString::to_string).collect()
 }
 
-/// Returns a line with the features of Linux that the simulator could only fake or refuse. A pass
-/// may depend on that.
+/// Returns a line with the features of Linux that the simulator could only fake or refuse.
 pub(crate) fn not_simulated(facts: &Facts<'_>) -> Option<String> {
     let features = &facts.inputs.verdict.coverage.as_ref()?.not_simulated;
     (!features.is_empty()).then(|| format!("lacks what a program used: {}", features.join(", ")))

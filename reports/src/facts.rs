@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hdrhistogram::Histogram;
+use labrys_checker::observer::{self, Observation};
 use labrys_checker::verdict::{Evidence, Validity, Verdict};
 use labrys_history::{Completion, EventKind, EventRef, Operation};
 
@@ -90,6 +91,14 @@ impl<'a> Facts<'a> {
     /// Returns the faults without the parts of a user's own, which counts once.
     pub fn whole_faults(&self) -> Vec<Fault> {
         self.faults.iter().filter(|fault| fault.within.is_none()).cloned().collect()
+    }
+
+    /// Returns whether faults were requested, but the run was stopped before any began.
+    pub fn has_stopped_before_faults(&self) -> bool {
+        let is_stop = |(_, seen)| matches!(seen, Observation::StoppedEarly { .. });
+        self.faults.is_empty()
+            && !self.inputs.run.faults.is_empty()
+            && observer::observations(self.inputs.history).any(is_stop)
     }
 
     pub fn of(inputs: Inputs<'a>) -> Facts<'a> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+pub(crate) use labrys_checker::nodes::Leader;
 use labrys_checker::observer::{self, Observation};
 pub(crate) use labrys_history::faults::{Family, RecordedFault as Fault};
 use labrys_history::{EventRef, History};
@@ -46,13 +47,6 @@ pub(crate) fn effects(faults: &[Fault]) -> Option<String> {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Leader {
-    pub time_ns: u64,
-    pub node: String,
-    pub term: Option<u64>,
-}
-
 /// Returns the faults in the order in which they began, with the nodes' names as they are shown.
 pub(crate) fn faults(history: &History) -> Vec<Fault> {
     let mut faults = labrys_history::faults::faults(history);
@@ -79,20 +73,20 @@ pub(crate) type Clocks = BTreeMap<String, Vec<(u64, i64)>>;
 /// Splits the observer's events into observed leaders, clock offsets and other observations, each
 /// in time order.
 pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<EventRef<'_>>) {
-    let mut leaders = Vec::new();
+    let mut leaders = labrys_checker::nodes::leaders(history);
+    leaders.iter_mut().for_each(|leader| leader.node = display_name(&leader.node));
     let mut clocks = Clocks::new();
     let mut others = Vec::new();
     for (event, seen) in observer::observations(history) {
         let time_ns = event.time_ns;
-        if let Observation::Leader { node, term } = seen {
-            leaders.push(Leader { time_ns, node: display_name(node), term: Some(term) });
-        } else if let Observation::Primary { node } = seen {
-            leaders.push(Leader { time_ns, node: display_name(node), term: None });
-        } else if let Observation::Clock { node, offset_us } = seen {
+        if let Observation::Clock { node, offset_us } = seen {
             clocks.entry(node).or_default().push((time_ns, offset_us));
         } else if !matches!(
             seen,
-            Observation::Role { .. }
+            Observation::Leader { .. }
+                | Observation::Primary { .. }
+                | Observation::Role { .. }
+                | Observation::Started { .. }
                 | Observation::RunStarted { .. }
                 | Observation::Planned(_)
                 | Observation::Assertion { .. }

@@ -36,6 +36,7 @@ mod lanes;
 mod latency;
 mod logs;
 mod nodes;
+pub mod outages;
 mod page;
 mod partition;
 mod picture;

@@ -164,7 +164,10 @@ fn describe(event: EventRef<'_>, seen: Observation) -> Option<String> {
         Leader { node, term } => format!("{node} is the leader of term {term}"),
         Primary { node } => format!("{node} is the leader"),
         Exit { node, status, .. } => format!("{node} exited ({status})"),
-        RunEnded => f.to_string(),
+        Started { node, .. } => format!("{node} has started"),
+        AllReady => "all nodes are ready".to_owned(),
+        Overloaded { .. } => "the machine is overloaded".to_owned(),
+        TearingDown | RunEnded => f.to_string(),
         LatePass(pass) => pass.to_string(),
         Invariant { what, .. }
         | Liveness { what, .. }

@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use labrys_checker::nodes::{Downtime, downtimes, teardown_ns};
 use labrys_checker::observer::{Observation, groups, observations};
-use labrys_history::{EventRef, History, Operation, Value};
+use labrys_history::{History, Operation, Value};
 use labrys_sort::SharedSort as _;
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -122,18 +123,6 @@ pub(crate) struct Nodes {
     pub groups: BTreeMap<String, String>,
 }
 
-/// Returns the first 200 expected exits, or unexpected ones, each with the name of its node.
-fn exits(
-    history: &History,
-    are_expected: bool,
-) -> impl Iterator<Item = (EventRef<'_>, String, bool)> {
-    let exits = observations(history).filter_map(move |(event, seen)| {
-        let Observation::Exit { node, expected, is_restarted, .. } = seen else { return None };
-        (expected == are_expected).then_some((event, node, is_restarted))
-    });
-    exits.take(200)
-}
-
 impl Nodes {
     /// Derives the nodes from the operations, the faults and the leaders in `facts`.
     pub fn of(facts: &Facts<'_>) -> Nodes {
@@ -150,8 +139,13 @@ impl Nodes {
         let position = |value| Some((value, nodes.position(&Value::unquoted(value))? as u8));
         let positions: FxHashMap<&Value, u8> = distinct.into_iter().filter_map(position).collect();
         nodes.of_operation = served.iter().map(|value| positions.get((*value)?).copied()).collect();
-        nodes.add_faults(facts);
-        nodes.add_crashes(facts);
+        let downtimes = downtimes(facts.inputs.history);
+        nodes.add_faults(facts, downtimes.is_some());
+        for down in downtimes.unwrap_or_else(|| crashes(facts.inputs.history)) {
+            let interval = (down.from_ns, down.until_ns.unwrap_or(facts.end_ns));
+            let label = if down.is_crash { "crashed" } else { "down" };
+            nodes.add(&down.node, State::Down, interval, label.to_owned());
+        }
         nodes.add_leaders(facts);
         for node in &mut nodes.list {
             node.spans.shared_sort_by_key(|span| (span.state, span.from_ns));
@@ -192,12 +186,13 @@ impl Nodes {
         }
     }
 
-    fn add_faults(&mut self, facts: &Facts<'_>) {
+    /// Unless the history `has_processes`, only its kills say when a node was down.
+    fn add_faults(&mut self, facts: &Facts<'_>, has_processes: bool) {
         for fault in facts.faults.iter().filter(|fault| fault.took_effect != Some(false)) {
             let interval = (fault.began_ns, fault.end_ns(facts.end_ns));
             let state = match fault.family {
                 Family::Kill | Family::PowerCut | Family::Reboot | Family::Restart => {
-                    Some(State::Down)
+                    (!has_processes).then_some(State::Down)
                 }
                 Family::Pause => Some(State::Paused),
                 Family::Partition
@@ -243,59 +238,6 @@ impl Nodes {
         self.list.iter().filter_map(cut_off_label).collect()
     }
 
-    /// After an unexpected exit, a node counts as down until it serves an operation or its policy
-    /// or a later fault restarts it.
-    fn add_crashes(&mut self, facts: &Facts<'_>) {
-        /// How long a node is shown as down if its restart policy brings it back.
-        const RESTART_DELAY_NS: u64 = 1_000_000_000;
-        self.add_exits_during_disk_faults(facts);
-        for (exit, name, is_restarted) in exits(facts.inputs.history, false) {
-            let Some(position) = self.position(&name) else { continue };
-            let restarts =
-                self.list[position].spans.iter().filter(|span| span.state == State::Down);
-            let ends = restarts.map(|span| span.to_ns).filter(|to_ns| *to_ns > exit.time_ns);
-            let by_policy = is_restarted.then(|| exit.time_ns.saturating_add(RESTART_DELAY_NS));
-            let to_ns = ends
-                .chain(by_policy)
-                .chain(self.next_success_ns(facts, position, exit.time_ns))
-                .min();
-            let interval = (exit.time_ns, to_ns.unwrap_or(facts.end_ns));
-            self.add(&name, State::Down, interval, "crashed".to_owned());
-        }
-    }
-
-    /// Returns the start of the first operation after `time_ns` that a node has served.
-    fn next_success_ns(&self, facts: &Facts<'_>, position: usize, time_ns: u64) -> Option<u64> {
-        let served = facts
-            .operations
-            .iter()
-            .zip(&self.of_operation)
-            .filter(|(operation, node)| **node == Some(position as u8) && operation.is_ok());
-        served.map(|(operation, _)| operation.invoke_time_ns()).find(|start_ns| *start_ns > time_ns)
-    }
-
-    /// A disk fault can make a node exit at any moment. The node then counts as down until undoing
-    /// the fault restarts it.
-    fn add_exits_during_disk_faults(&mut self, facts: &Facts<'_>) {
-        for (exit, name, _) in exits(facts.inputs.history, true) {
-            let Some(position) = self.position(&name) else { continue };
-            let is_down = self.list[position]
-                .during(exit.time_ns, exit.time_ns.saturating_add(1))
-                .any(|span| span.state == State::Down);
-            let faults = facts
-                .faults
-                .iter()
-                .filter(|fault| fault.family == Family::Disk && fault.nodes.contains(&name));
-            let mut active = faults.map(|fault| fault.began_ns..fault.end_ns(facts.end_ns));
-            if let Some(active) = active.find(|active| !is_down && active.contains(&exit.time_ns)) {
-                let to_ns = self
-                    .next_success_ns(facts, position, exit.time_ns)
-                    .map_or(active.end, |success_ns| success_ns.min(active.end));
-                self.add(&name, State::Down, (exit.time_ns, to_ns), "down".to_owned());
-            }
-        }
-    }
-
     fn add_leaders(&mut self, facts: &Facts<'_>) {
         let mut led = BTreeSet::new();
         let Leaderships { mut leaderships, doubts } =
@@ -307,6 +249,8 @@ impl Nodes {
             let unbroken = |(leader, to_ns)| Leadership::unbroken(leader, to_ns);
             leaderships = leaders.iter().copied().cloned().zip(ends).map(unbroken).collect();
         }
+        let teardown_ns = teardown_ns(facts.inputs.history);
+        leaderships.retain(|leadership| leadership.leader.time_ns < teardown_ns);
         for (name, period) in doubts {
             if let Some(position) = self.position(&name) {
                 self.list[position].doubts.push(period);
@@ -342,6 +286,17 @@ impl Nodes {
             };
         }
     }
+}
+
+/// Returns the crashes of a history that does not say when processes started. Each is an instant,
+/// because nothing says how long the node was down.
+fn crashes(history: &History) -> Vec<Downtime> {
+    let crashes = observations(history).filter_map(|(event, seen)| {
+        let Observation::Exit { node, expected: false, .. } = seen else { return None };
+        let from_ns = event.time_ns;
+        Some(Downtime { node, from_ns, until_ns: Some(from_ns), is_crash: true })
+    });
+    crashes.collect()
 }
 
 /// Returns the `node` field of the operation's completion, or else of its invocation.

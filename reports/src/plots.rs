@@ -28,8 +28,8 @@ const LEGEND_LIMIT: usize = 8;
 const SHADES_LIMIT: usize = 500;
 
 const BACKGROUND: RGBColor = RGBColor(255, 255, 255);
-const FOREGROUND: RGBColor = RGBColor(31, 35, 40);
-const GRID: RGBColor = RGBColor(228, 231, 235);
+pub(crate) const FOREGROUND: RGBColor = RGBColor(31, 35, 40);
+pub(crate) const GRID: RGBColor = RGBColor(228, 231, 235);
 /// The colours of outcomes in the order of [`crate::facts::OUTCOMES`].
 pub(crate) const OUTCOME_COLOURS: [RGBColor; 3] =
     [RGBColor(47, 129, 214), RGBColor(201, 69, 138), RGBColor(201, 124, 8)];

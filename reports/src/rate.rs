@@ -1,14 +1,17 @@
-//! Plots throughput over time, by outcome and by function, with faults shaded. O(n).
+//! Plots throughput over time, by outcome and by function, with faults and the pauses of the
+//! clients shaded. O(n).
 
+use labrys_checker::observer::{Observation, observations};
 use labrys_history::Operation;
 use labrys_sort::SharedSort as _;
 use plotters::coord::types::RangedCoordf64;
+use plotters::prelude::*;
 
 use crate::describe::{count, shortened};
 use crate::facts::{Facts, OK, OUTCOMES, outcome_index};
 use crate::plots::{
-    Area, Error, LINES, Line, OUTCOME_COLOURS, Panel, chart, draw_lines, picture, rounded, seconds,
-    seconds_range, step,
+    Area, Error, GRID, LINES, Line, OUTCOME_COLOURS, Panel, chart, draw_lines, picture, rounded,
+    seconds, seconds_range, step, text,
 };
 
 const PANEL_HEIGHT_PX: u32 = 230;
@@ -16,6 +19,9 @@ const PANEL_HEIGHT_PX: u32 = 230;
 const WINDOWS: f64 = 120.0;
 /// Maximum number of functions that get a line. More would be indistinguishable.
 const FUNCTIONS_LIMIT: usize = 6;
+
+/// The run divided by this is about as wide as the label of a pause.
+const SHORTEST_PAUSE_DIVISOR: u64 = 70;
 
 pub(crate) fn svg(facts: &Facts<'_>) -> String {
     let description = "by outcome above, by function below, faults shaded";
@@ -48,7 +54,36 @@ fn draw(area: &Area<'_>, facts: &Facts<'_>, panel: &Panel, lines: Vec<Line>) -> 
     let highest =
         lines.iter().flat_map(|line| &line.points).map(|point| point.1).fold(1.0, f64::max) * 1.08;
     let mut chart = chart(area, facts, panel, RangedCoordf64::from(0.0..highest))?;
+    for (from_s, to_s) in pauses(facts) {
+        let band = Rectangle::new([(from_s, 0.0), (to_s, highest)], GRID.mix(0.7).filled());
+        chart.draw_series([band])?;
+        let (x, y) = chart.backend_coord(&(from_s, highest));
+        let style = text(12).transform(FontTransform::Rotate90);
+        area.draw(&Text::new("clients stopped", (x + 13, y + 6), style))?;
+    }
     draw_lines(area, &mut chart, lines, 130)
+}
+
+/// Returns the periods in which the harness had stopped the clients, in seconds: while it waited for
+/// a recovery, and at the end. Those too short to see are left out.
+fn pauses(facts: &Facts<'_>) -> Vec<(f64, f64)> {
+    let is_border = |seen: &Observation| {
+        matches!(seen, Observation::AllReady | Observation::Recovery { .. } | Observation::RunEnded)
+    };
+    let mut found = Vec::new();
+    for (event, _) in observations(facts.inputs.history).filter(|(_, seen)| is_border(seen)) {
+        let (before, after) = facts
+            .operations
+            .split_at(facts.operations.partition_point(|it| it.invoke_index() < event.index));
+        let ends_ns = before.iter().map(|it| it.completion().time_ns().unwrap_or(0));
+        let Some(from_ns) = ends_ns.max() else { continue };
+        let to_ns = after.first().map_or(facts.end_ns, Operation::invoke_time_ns);
+        if to_ns.saturating_sub(from_ns) > facts.end_ns / SHORTEST_PAUSE_DIVISOR {
+            found.push((seconds(from_ns), seconds(to_ns)));
+        }
+    }
+    found.dedup();
+    found
 }
 
 /// Returns the length of a time window in seconds: a round number, large enough that most windows

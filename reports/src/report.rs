@@ -1,5 +1,5 @@
 //! Renders and writes the files of a report: `index.html`, `timeline.svg`, `latency.svg`,
-//! `rate.svg`, and where they apply, `clock.svg`, `total.svg` and `cause.svg`.
+//! `rate.svg`, and where they apply, `outages.svg`, `clock.svg`, `total.svg` and `cause.svg`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use thiserror::Error;
 
 use crate::cause::Cause;
 use crate::facts::Facts;
-use crate::{Inputs, clock, latency, page, picture, rate, total};
+use crate::{Inputs, clock, latency, outages, page, picture, rate, total};
 
 /// A file or the directory of a report could not be written.
 #[derive(Debug, Error)]
@@ -30,6 +30,8 @@ pub struct Rendered {
     pub latency_svg: String,
     /// Operations per second over time.
     pub rate_svg: String,
+    /// The outages under each kind of fault, if any fault came alone.
+    pub outages_svg: Option<String>,
     /// The nodes' clock offsets over time, if they were observed.
     pub clock_svg: Option<String>,
     /// The sum of the balances over time, if the workload is a bank.
@@ -47,6 +49,7 @@ pub fn render(inputs: &Inputs<'_>) -> Rendered {
         timeline_svg: picture::svg(&facts),
         latency_svg: latency::svg(&facts),
         rate_svg: rate::svg(&facts),
+        outages_svg: inputs.verdict.coverage.as_ref().and_then(|it| outages::svg(&it.outages)),
         clock_svg: clock::svg(&facts),
         total_svg: total::svg(&facts),
         cause_svg: inputs.run.cause.as_ref().map(Cause::svg),
@@ -70,6 +73,7 @@ pub fn write(directory: &Path, inputs: &Inputs<'_>) -> Result<PathBuf, ReportErr
         ("timeline.svg", Some(&rendered.timeline_svg)),
         ("latency.svg", Some(&rendered.latency_svg)),
         ("rate.svg", Some(&rendered.rate_svg)),
+        ("outages.svg", rendered.outages_svg.as_ref()),
         ("clock.svg", rendered.clock_svg.as_ref()),
         ("total.svg", rendered.total_svg.as_ref()),
         ("cause.svg", rendered.cause_svg.as_ref()),

@@ -34,7 +34,7 @@ pub(crate) fn checks(verdict: &Verdict) -> Vec<&CheckVerdict> {
 /// Returns the scope as pairs of a label, such as `assumed`, and a sanitized sentence.
 pub(crate) fn entries(verdict: &Verdict) -> Vec<(&'static str, String)> {
     let mut entries = readings(verdict);
-    for (label, sentences) in sentences(verdict) {
+    for (label, sentences) in sentences(verdict, |_| true) {
         for sentence in sentences.iter().take(LINES_LIMIT) {
             entries.push((label, text::line(shortened(sentence, SENTENCE_LIMIT))));
         }
@@ -58,7 +58,7 @@ fn readings(verdict: &Verdict) -> Vec<(&'static str, String)> {
     entries
 }
 
-fn sentences(verdict: &Verdict) -> Vec<(&'static str, Vec<String>)> {
+fn sentences(verdict: &Verdict, is_shown: fn(&&Gap) -> bool) -> Vec<(&'static str, Vec<String>)> {
     let assumed = ("assumed", verdict.assumptions.clone());
     if matches!(verdict.validity, Validity::Invalid | Validity::Unknown(UnknownKind::Interrupted)) {
         return vec![assumed];
@@ -67,7 +67,7 @@ fn sentences(verdict: &Verdict) -> Vec<(&'static str, Vec<String>)> {
     let gaps = verdict.coverage.iter().flat_map(|coverage| {
         coverage.gaps.iter().skip(usize::from(coverage.gaps.first().is_some_and(Gap::is_decisive)))
     });
-    let not_covered = gaps.map(Gap::to_string).collect();
+    let not_covered = gaps.filter(is_shown).map(Gap::to_string).collect();
     vec![assumed, ("not covered", not_covered), ("not checked", verdict.not_checked.clone())]
 }
 
@@ -76,7 +76,8 @@ fn sentences(verdict: &Verdict) -> Vec<(&'static str, Vec<String>)> {
 pub fn text(verdict: &Verdict) -> String {
     let readings = readings(verdict).into_iter();
     let readings = readings.map(|(label, sentence)| format!("  {label:12} {sentence}\n"));
-    let others = sentences(verdict).into_iter().map(|(label, all)| line(label, &all));
+    let others = sentences(verdict, |gap| !gap.is_inherent()).into_iter();
+    let others = others.map(|(label, all)| line(label, &all));
     readings.chain(others).collect()
 }
 

@@ -169,6 +169,9 @@ fn violation(out: &mut String, facts: &Facts<'_>, colour: Colour) {
     if let Some(levels) = levels(facts.inputs.verdict, false) {
         let _ = writeln!(out, "  {levels}");
     }
+    if facts.has_stopped_before_faults() {
+        out.push_str("  The run stopped before its first fault.\n");
+    }
     other_anomalies(out, facts);
     match facts.inputs.run.story.as_ref().filter(|story| !story.brief.is_empty()) {
         Some(story) if has_picture && out.lines().count() + story.brief.len() > LINES_LIMIT => {
@@ -499,7 +502,10 @@ fn tested(out: &mut String, facts: &Facts<'_>) {
     out.push_str(&scope::line("properties", &properties.collect::<Vec<_>>()));
     out.push_str(&scope::line("excused", &crate::coverage::excused_errors(facts)));
     out.push_str(&scope::line("late", &crate::coverage::late_passes(facts)));
-    out.push_str(&scope::line("simulator", crate::coverage::not_simulated(facts).as_slice()));
+    // A pass needs no action, and the report has the list.
+    if verdict.validity != Validity::Valid {
+        out.push_str(&scope::line("simulator", crate::coverage::not_simulated(facts).as_slice()));
+    }
     let faults = facts.whole_faults();
     if !faults.is_empty() {
         let of_kind = |kind: &String| {
@@ -510,6 +516,8 @@ fn tested(out: &mut String, facts: &Facts<'_>) {
         line.extend(effects(&faults).map(|effects| format!(" ({effects})")));
         out.push_str(&scope::line("faults", &[line]));
     }
+    let outage = verdict.coverage.as_ref().and_then(crate::outages::longest);
+    out.push_str(&scope::line("outage", outage.as_slice()));
 }
 
 pub(crate) fn milliseconds(ms: u64) -> String {

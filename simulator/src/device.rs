@@ -21,11 +21,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::CLOCK_FILE;
 
-/// The offsets of three words in [`CLOCK_FILE`]: two times in nanoseconds since the start of the
-/// run, and a flag.
+/// The offsets of four words in [`CLOCK_FILE`]: two times in nanoseconds since the start of the
+/// run, and two flags.
 const NOW: u64 = 24;
 const HELD_UNTIL: u64 = NOW + 8;
 const IS_POWER_CUT: u64 = NOW + 16;
+const IS_RELEASING: u64 = NOW + 24;
+
+/// Returns the time until which the device with this PID holds a thread that waits for its
+/// [release](Clock::release). It never comes, and tells the devices apart.
+pub(crate) fn never_ns(device: u32) -> i64 {
+    i64::MAX - i64::from(device)
+}
 
 /// The virtual time between periodic ticks. A shorter interval would make a device's timers more
 /// precise, but each tick costs a round trip to every device.
@@ -103,5 +110,22 @@ impl Clock {
         let until_ns =
             u64::try_from(until.max(self.word(HELD_UNTIL)).as_nanos()).unwrap_or(u64::MAX);
         self.0.write_all_at(&until_ns.to_le_bytes(), HELD_UNTIL)
+    }
+
+    /// Like [`Clock::hold`], until this device calls [`Clock::release`].
+    ///
+    /// # Errors
+    /// Fails if there is no such thread.
+    pub fn hold_until_released(&self, thread: u32) -> io::Result<()> {
+        self.hold(thread, Duration::from_nanos(never_ns(std::process::id()).cast_unsigned()))
+    }
+
+    /// Lets all threads go on that this device holds without an end. Call it while handling a
+    /// [`Notice`].
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written.
+    pub fn release(&self) -> io::Result<()> {
+        self.0.write_all_at(&1_u64.to_le_bytes(), IS_RELEASING)
     }
 }

@@ -21,6 +21,16 @@ pub fn status(pid: i32) -> Option<Status> {
     read(&format!("/proc/{pid}/status"))
 }
 
+/// Returns the number of threads that run or wait for a CPU, and the number of CPUs, of the whole
+/// machine.
+pub fn runnable_and_cpus() -> Option<(usize, usize)> {
+    let stat = std::fs::read_to_string("/proc/stat").ok()?;
+    let runnable = stat.lines().find_map(|line| line.strip_prefix("procs_running "))?;
+    // The first such line is the sum.
+    let cpus = stat.lines().filter(|line| line.starts_with("cpu")).count().checked_sub(1)?;
+    Some((runnable.parse().ok()?, cpus))
+}
+
 /// Returns the mounts that this process sees, oldest first; none if `/proc` is not mounted.
 pub fn mounts() -> Vec<MountInfo> {
     read::<MountInfos>("/proc/self/mountinfo").map(|mounts| mounts.0).unwrap_or_default()

@@ -68,11 +68,11 @@ impl Format {
     /// Returns the version that this Labrys writes.
     pub const fn version(self) -> u32 {
         match self {
-            Format::Run => 5,
-            Format::Verdict => 3,
-            Format::Gate => 3,
-            Format::Progress => 4,
-            Format::Journal => 4,
+            Format::Run => 6,
+            Format::Verdict => 4,
+            Format::Gate => 4,
+            Format::Progress => 5,
+            Format::Journal => 5,
             Format::Attempts => 1,
         }
     }

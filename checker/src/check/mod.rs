@@ -21,6 +21,7 @@ use std::time::Duration;
 use labrys_history::{EventRef, History, Process};
 
 use crate::builtin::declaration::{Declaration, Mode};
+use crate::run::availability::promise_of;
 use crate::run::coverage;
 use crate::run::invariants::{Available, RECOVERY, add_command_scope, has_commands};
 use crate::run::simulator_gap;
@@ -215,10 +216,11 @@ fn check_others(
     let functions = model.map_or(&[][..], |model| model.functions).iter();
     let conditional = functions.filter(|function| function.mode == Mode::Conditional);
     let limits = Available {
+        promise: promise_of(history),
         conditional: conditional.flat_map(|function| function.names).copied().collect(),
         ..Available::from(spec.availability)
     };
-    if limits.is_limited() {
+    if limits.is_limited() || limits.promise.is_some() {
         config = config.with(limits);
     }
     run_checkers(&config.checkers, history, context)
@@ -246,6 +248,7 @@ impl From<Availability> for Available {
             limit_ms.filter(|limit_ms| *limit_ms > 0).map(Duration::from_millis)
         };
         Available {
+            promise: None,
             longest: duration(limits.max_outage_ms),
             max_percent: limits.max_outage_percent.filter(|percent| *percent < 100).map(f64::from),
             recovery: duration(limits.max_recovery_ms),

@@ -7,9 +7,6 @@ use labrys_history::{EventKind, FOUND, Format, History, Operation, Outcome, Valu
 
 use super::{CheckSpec, Question, models_with_field};
 use crate::builtin::declaration::{Declaration, Time};
-use crate::run::invariants::{ONE_LEADER_PER_TERM, REPLICAS_AGREE};
-use crate::types::checker::Checker as _;
-use crate::types::observer::{Observation, observations};
 use crate::types::verdict::{Validity, Verdict};
 
 /// Maximum number of keys or errors that a sentence lists.
@@ -72,9 +69,8 @@ pub(super) fn not_checked(
             gaps.push(format!("{what}, because the unit of the times is not known"));
         }
     }
-    if question.is_run {
-        gaps.extend(hidden_node_state(history, verdict));
-    } else if verdict.validity == Validity::Valid
+    if !question.is_run
+        && verdict.validity == Validity::Valid
         && let Some(model) = question.model()
     {
         gaps.extend(unobserved(history, model));
@@ -99,27 +95,6 @@ fn metadata(history: &History, spec: &CheckSpec) -> Option<String> {
     let are_unread = !spec.read.keep_fields && !spec.read.ignore_fields.contains("*");
     (are_unread && !names.is_empty())
         .then(|| format!("fields that are metadata in Jepsen's formats: {}", names.join(", ")))
-}
-
-fn hidden_node_state(history: &History, verdict: &Verdict) -> Option<String> {
-    let of_nodes = [ONE_LEADER_PER_TERM, REPLICAS_AGREE];
-    let missing = of_nodes
-        .iter()
-        .map(|checker| checker.name())
-        .filter(|name| !verdict.checks.iter().any(|check| check.checker == *name));
-    let missing: Vec<&str> = missing.collect();
-    let is_black_box = verdict.spec.run.as_ref().is_some_and(|run| run.is_black_box);
-    let why = if is_black_box {
-        "the nodes are checked as black boxes"
-    } else if missing == [ONE_LEADER_PER_TERM.name()] {
-        "this system's client does not report each node's election term"
-    } else {
-        "this system's client reports no election terms, and no `digest` of the nodes' data was \
-         compared"
-    };
-    let has_leader = observations(history)
-        .any(|(_, seen)| matches!(seen, Observation::Leader { .. } | Observation::Primary { .. }));
-    (!missing.is_empty() && has_leader).then(|| format!("{}, because {why}", missing.join(", ")))
 }
 
 /// Describes a property that could not be checked in a history from another program, because no

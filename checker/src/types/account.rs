@@ -7,6 +7,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::types::outage_table::{LongestOutage, OutageTable};
 use crate::types::verdict::UnknownKind;
 
 /// What a run tested, and what it did not.
@@ -20,6 +21,12 @@ pub struct Coverage {
     /// Milliseconds from the end of the last fault to the next successful operation. Null if there
     /// was no fault, or if some function did not work again.
     pub recovery_ms: Option<u64>,
+    /// The longest outage. Null if there was none of 100 ms or more.
+    #[serde(default)]
+    pub longest_outage: Option<LongestOutage>,
+    /// The outages under each kind of fault.
+    #[serde(default, skip_serializing_if = "OutageTable::is_empty")]
+    pub outages: OutageTable,
     /// How often a replication group got another leader. Null if the nodes report no leader.
     pub leader_changes: Option<u64>,
     /// Number of operations whose outcome is unknown.
@@ -239,6 +246,8 @@ pub enum Gap {
     NoRetriedWrite,
     /// No node reached these states, which the system's description or its assertions name.
     StatesNotReached { states: Vec<String> },
+    /// The checks of the nodes' internal state that were not possible, and why.
+    HiddenState { what: String },
     /// A property that the checkers do not examine.
     NotChecked { what: String },
 }
@@ -248,6 +257,13 @@ impl Gap {
     #[must_use]
     pub fn is_decisive(&self) -> bool {
         self.unknown_kind().is_some()
+    }
+
+    /// Returns whether every run of the system has it, whatever the user does. Only the report and
+    /// the verdict list such a gap, so that it does not drown the others.
+    #[must_use]
+    pub fn is_inherent(&self) -> bool {
+        matches!(self, Gap::HiddenState { .. })
     }
 
     /// Returns the kind of `unknown` that this gap causes, if it is decisive.
@@ -279,6 +295,7 @@ impl Gap {
             | Gap::NoUnknownOutcome
             | Gap::NoRetriedWrite
             | Gap::StatesNotReached { .. }
+            | Gap::HiddenState { .. }
             | Gap::NotChecked { .. } => None,
         }
     }
@@ -424,7 +441,7 @@ impl fmt::Display for Gap {
             Gap::StatesNotReached { states } => {
                 write!(out, "states that no node reached: {}", states.join(", "))
             }
-            Gap::NotChecked { what } => out.write_str(what),
+            Gap::HiddenState { what } | Gap::NotChecked { what } => out.write_str(what),
         }
     }
 }

@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::account::TrialCoverage;
+use super::lasting::Promise;
 use super::violation::ViolationId;
 use serde_json::{Value as Json, json};
 
@@ -51,10 +52,17 @@ pub enum Observation {
     },
     /// The digest of the node's state after applying this log index.
     Digest { node: String, applied: u64, digest: String },
+    /// A process of the node has started. `unix_ms` says when, if the node shares the clock of
+    /// `RunStarted`. Otherwise it was at most a poll before this event.
+    Started {
+        node: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        unix_ms: Option<u64>,
+    },
     /// The node's process exited. `expected` says that this is no crash, and `excuse` why.
     /// `environment` is the reason, if the environment is to blame. `log` is the tail of
     /// `log_file`, a path in the run directory. `is_restarted` says that the node's restart policy
-    /// covers the exit, which a fault can then explain.
+    /// covers the exit, which a fault can then explain. `unix_ms` is as in `Started`.
     Exit {
         node: String,
         status: ExitStatus,
@@ -69,6 +77,8 @@ pub enum Observation {
         log_file: Option<String>,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_restarted: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        unix_ms: Option<u64>,
     },
     /// A command of the workload has ended, after `took_ms`. Its output is in `log_file`. It has
     /// passed if it has no `problems`.
@@ -132,6 +142,10 @@ pub enum Observation {
     Core(Vec<String>),
     /// The simulator drops all messages to this node, and the others must make progress.
     InboundCut(String),
+    /// No fault is active, and every node has been seen to be ready.
+    AllReady,
+    /// For the last `age_ms`, the machine of the harness had far more work than CPUs.
+    Overloaded { age_ms: u64 },
     /// The result of a liveness check after recovery.
     Liveness { passed: bool, what: String },
     /// The end of the wait for recovery, which took `after_ms`. If the system has not recovered,
@@ -169,6 +183,8 @@ pub enum Observation {
     /// The nodes were running already, so the run has no `Exit` of theirs. If it
     /// `watches_processes`, it ends with a `CheckResult` about them.
     Attached { watches_processes: bool },
+    /// The harness begins to stop the nodes.
+    TearingDown,
     /// The last event of every run. Without it, the history is truncated.
     RunEnded,
     /// An event that this version of Labrys does not know. Checkers ignore it.
@@ -283,6 +299,13 @@ pub struct Planned {
     pub start_ms: u64,
     /// The nodes that serve clients. Empty in a run without clients.
     pub client_nodes: Vec<String>,
+    /// With n of those nodes, process p is a client of the one at (p mod this) mod n. 0 if that is
+    /// not known.
+    #[serde(default)]
+    pub client_period: u64,
+    /// The system's promise to stay available, if it makes one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promise: Option<Promise>,
     /// The requested faults.
     pub faults: Vec<RequestedFaults>,
     /// Whether Labrys has chosen the times and the targets of the faults, rather than the user.
@@ -295,6 +318,15 @@ pub struct Planned {
     /// The trials. These are known only afterwards, so a run that has any records its plan again.
     #[serde(default, skip_serializing_if = "TrialCoverage::is_empty")]
     pub trials: TrialCoverage,
+}
+
+impl Planned {
+    /// Returns the node of a client process, if that is known.
+    #[must_use]
+    pub fn node_of(&self, process: u64) -> Option<&str> {
+        let thread = process.checked_rem(self.client_period)?;
+        Some(&self.client_nodes[thread.checked_rem(self.client_nodes.len() as u64)? as usize])
+    }
 }
 
 /// A fault of a list, or a kind of fault such as `kill:leader`. It is covered if one of its faults

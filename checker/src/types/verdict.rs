@@ -72,7 +72,7 @@ impl Reading {
 
 impl Verdict {
     /// The version written by this release.
-    pub const SCHEMA: u32 = 3;
+    pub const SCHEMA: u32 = 4;
 
     /// Combines the verdicts of several checkers.
     #[must_use]

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use labrys_checker::coverage::{ExcusedError, Gap, LatePass, TrialCoverage};
+use labrys_checker::coverage::{ExcusedError, Gap, LatePass, OutageTable, TrialCoverage};
 use labrys_checker::verdict::{CheckVerdict, Evidence, UnknownKind, Validity, Verdict};
 use labrys_checker::violation::{Violation, ViolationId};
 use labrys_config::TestConfig;
@@ -167,6 +167,9 @@ pub struct Scope {
     /// The trials that the run has made, and the others that there are.
     #[serde(default, skip_serializing_if = "TrialCoverage::is_empty")]
     pub trials: TrialCoverage,
+    /// Its outages under each kind of fault.
+    #[serde(default, skip_serializing_if = "OutageTable::is_empty")]
+    pub outages: OutageTable,
     /// What the verdict of a command without a system assumes. A series deletes the valid runs of
     /// such a command, and with them the list of its programs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -233,6 +236,7 @@ impl RunResult {
         let scope = Scope {
             not_covered: not_covered(verdict),
             trials: trials.unwrap_or_default(),
+            outages: OutageTable::merged(verdict.coverage.iter().map(|coverage| &coverage.outages)),
             assumptions: if config.is_standalone_command() {
                 verdict.assumptions.clone()
             } else {
@@ -428,6 +432,11 @@ pub fn line_of_trials(runs: &[RunResult]) -> String {
     if trials.is_empty() { String::new() } else { scope::line("trials", &[trials.to_string()]) }
 }
 
+/// Returns the outages of all `runs` in one table.
+pub fn outages_of(runs: &[RunResult]) -> OutageTable {
+    OutageTable::merged(runs.iter().map(|run| &run.scope.outages))
+}
+
 /// Each state, node and fault gets a sentence that is the same in all runs, so that a gate can list
 /// what none has covered.
 fn not_covered(verdict: &Verdict) -> Vec<String> {
@@ -446,7 +455,7 @@ fn not_covered(verdict: &Verdict) -> Vec<String> {
             sentences.extend(families.iter().map(|family| alone(family).to_string()));
         } else if let Gap::Fault { name, .. } = gap {
             sentences.push(format!("{name} had no effect"));
-        } else if !gap.is_decisive() {
+        } else if !gap.is_decisive() && !gap.is_inherent() {
             sentences.push(gap.to_string());
         }
     }

@@ -278,7 +278,8 @@ pub fn with_result(summary: RunSummary, result: &RunResult) -> RunSummary {
         Some(_) | None => result.anomaly.clone(),
     };
     let reason = result.failure.error.clone().unwrap_or_else(|| result.reason.clone());
-    RunSummary { validity: result.validity, anomaly, reason, ..summary }
+    let outages = result.scope.outages.clone();
+    RunSummary { validity: result.validity, anomaly, reason, outages, ..summary }
 }
 
 /// Returns the runs below `root`, newest first. Follows no links.

@@ -72,7 +72,9 @@ const REQUIREMENTS: &[Requirement] = &[
         rules(RuleKind::Drop, INSTALL_IPTABLES)?;
         Ok(attempt("iptables", &["--version"], INSTALL_IPTABLES)?.trim().to_owned())
     }),
-    ("xt_length", "--inbound-cut", false, || rules(RuleKind::DropData, &load("xt_length"))),
+    ("xt_length", "nodes that can only send, or only receive", false, || {
+        rules(RuleKind::DropData, &load("xt_length"))
+    }),
     ("xt_statistic", "packet loss", false, || rules(RuleKind::Loss, &load("xt_statistic"))),
     ("xt_TEE", "packet duplication", false, || rules(RuleKind::Duplicate, &load("xt_TEE"))),
     ("nfqueue", "packet delay, reordering and corruption, and bandwidth limits", false, queue),

@@ -12,6 +12,7 @@ pub enum Phase {
     Starting,
     Running,
     Recovering,
+    HoldingFaults,
     CheckingLiveness,
     FinalReads,
     TearingDown,
@@ -25,6 +26,7 @@ impl fmt::Display for Phase {
             Phase::Starting => "waiting until the nodes are ready",
             Phase::Running => "running",
             Phase::Recovering => "faults undone, waiting for recovery",
+            Phase::HoldingFaults => "lasting faults: waiting until the other nodes serve",
             Phase::CheckingLiveness => {
                 "liveness check: one node receives nothing, waiting for the others"
             }

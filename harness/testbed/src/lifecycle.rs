@@ -107,6 +107,17 @@ pub fn exits(host: &dyn Host, directory: &Path) -> Result<Vec<DaemonExit>, HostE
     Ok(exits_in(&events()?, &orphans))
 }
 
+/// Returns each of a host's daemons, with the time of its start in milliseconds since the Unix
+/// epoch, oldest first.
+pub fn starts(host: &dyn Host, directory: &Path) -> Result<Vec<(ProcessIdentity, u64)>, HostError> {
+    let events = lines_of::<LifecycleEvent>(host, &directory.join(LIFECYCLE))?;
+    let start = |event| match event {
+        LifecycleEvent::Start { process, unix_ms, .. } => Some((process, unix_ms)),
+        LifecycleEvent::Signal { .. } | LifecycleEvent::Exit { .. } => None,
+    };
+    Ok(events.into_iter().filter_map(start).collect())
+}
+
 /// Returns the exits that `events` lack. In a simulated run, the simulator reaps orphans in place
 /// of init.
 fn exits_seen_by_supervisor(events: &[LifecycleEvent]) -> Vec<LifecycleEvent> {

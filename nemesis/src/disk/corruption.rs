@@ -91,6 +91,7 @@ pub(super) fn corrupt(
             | DiskFault::ReadsFail
             | DiskFault::WritesFail
             | DiskFault::SyncsFail
+            | DiskFault::SyncsHang
             | DiskFault::NextReadFails
             | DiskFault::NextWriteFails => Vec::new(),
         };

@@ -59,6 +59,8 @@ pub(super) struct Disk {
     /// On virtual time: the syncs that have not ended yet, and when they do. The supervisor holds
     /// their threads until then.
     pub held_syncs: Vec<(Duration, DelayedSync)>,
+    /// On virtual time: the syncs that end when the disk no longer hangs.
+    pub hanging_syncs: Vec<DelayedSync>,
 }
 
 /// A sync that has begun, and ends after its injected delay.
@@ -67,9 +69,17 @@ pub(super) struct DelayedSync {
     sync: Sync,
     pub thread: u32,
     pub delay: Duration,
+    /// Whether it waits for the end of a hang instead.
+    pub hangs: bool,
     /// Number of power cuts before the sync began. The sync fails if the power is cut again before
     /// it ends.
     pub power_cuts: u64,
+}
+
+impl DelayedSync {
+    pub fn is_instant(&self) -> bool {
+        self.delay.is_zero() && !self.hangs
+    }
 }
 
 impl Disk {
@@ -91,6 +101,7 @@ impl Disk {
             listings: FxHashMap::default(),
             last_handle: 0,
             held_syncs: Vec::new(),
+            hanging_syncs: Vec::new(),
         }
     }
 
@@ -240,7 +251,8 @@ impl Disk {
             return Err(failure.errno().into());
         }
         let delay = Duration::from_millis(self.faults.sync_delay_ms());
-        Ok(DelayedSync { sync, thread, delay, power_cuts: self.power_cuts })
+        let hangs = self.faults.hangs();
+        Ok(DelayedSync { sync, thread, delay, hangs, power_cuts: self.power_cuts })
     }
 
     /// Ends the held syncs whose time has come.
@@ -251,6 +263,18 @@ impl Disk {
             // This fails after a power cut, which has killed the thread.
             let _ = self.end_sync(&sync);
         }
+    }
+
+    /// Ends the hanging syncs, unless the disk still hangs. Returns whether it has ended any.
+    pub fn end_hanging_syncs(&mut self) -> bool {
+        if self.faults.hangs() || self.hanging_syncs.is_empty() {
+            return false;
+        }
+        for sync in std::mem::take(&mut self.hanging_syncs) {
+            // This fails after a power cut, which has killed the thread.
+            let _ = self.end_sync(&sync);
+        }
+        true
     }
 
     pub fn end_sync(&mut self, begun: &DelayedSync) -> io::Result<()> {

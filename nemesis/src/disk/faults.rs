@@ -72,12 +72,16 @@ impl ActiveFaults {
         self.active.values().any(|fault| *fault == DiskFault::Full)
     }
 
-    /// Returns the delay of a sync: the maximum over the active faults.
+    pub fn hangs(&self) -> bool {
+        self.active.values().any(|fault| *fault == DiskFault::SyncsHang)
+    }
+
+    /// Counts a sync for each fault that delays it, and returns the longest finite delay.
     pub fn sync_delay_ms(&mut self) -> u64 {
         let mut delay_ms: u64 = 0;
-        for (id, fault) in &self.active {
+        for (id, fault) in self.active.iter().filter(|(_, fault)| fault.only_delays()) {
+            *self.operations.entry(*id).or_default() += 1;
             if let DiskFault::SlowSyncMs(ms) = fault {
-                *self.operations.entry(*id).or_default() += 1;
                 delay_ms = delay_ms.max(*ms);
             }
         }

@@ -190,6 +190,9 @@ impl Backend for Fuse {
             for fault_id in answer.outcomes.keys().filter(|id| !command.acts.contains_key(id)) {
                 disk.end(*fault_id, &mut changed);
             }
+            if disk.end_hanging_syncs() {
+                self.disk.time.release();
+            }
             answer.operations = disk.faults.operations.clone();
             answer.syncs = disk.syncs;
             answer.lost_at_point.clone_from(&disk.lost_at_point);
@@ -200,7 +203,7 @@ impl Backend for Fuse {
             written.data |= has_mapped;
             answer.written = *written;
         }
-        self.disk.lost.notify_all();
+        self.disk.changed.notify_all();
         invalidate(&self.notifier, changed);
     }
 

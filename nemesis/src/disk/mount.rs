@@ -117,7 +117,7 @@ impl Mounted {
     ) {
         match self.0.begin_sync(request.pid(), scope) {
             Err(error) => done(Err(error)),
-            Ok(sync) if sync.delay.is_zero() || self.0.time.is_virtual() => {
+            Ok(sync) if sync.is_instant() || self.0.time.is_virtual() => {
                 done(self.0.end_sync(sync))
             }
             Ok(sync) => {

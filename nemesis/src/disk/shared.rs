@@ -21,14 +21,17 @@ use super::volume::Scope;
 
 const POINT_DELAY: Duration = Duration::from_millis(500);
 
+/// How often a waiting sync looks whether its process has been killed.
+const KILL_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
 /// The thread that FUSE names in the kernel's own requests.
 const KERNEL: u32 = 0;
 
 #[derive(Debug)]
 pub(super) struct Shared {
     disk: Mutex<Disk>,
-    /// Notified after a power cut.
-    pub lost: Condvar,
+    /// Notified after a power cut, and after any other change of the faults.
+    pub changed: Condvar,
     pub time: Time,
     written: Mutex<Written>,
 }
@@ -38,7 +41,7 @@ type Point<'a> = (&'a str, Ino, Option<&'a OsStr>);
 
 impl Shared {
     pub fn new(disk: Disk, time: Time) -> Shared {
-        Shared { disk: Mutex::new(disk), lost: Condvar::new(), time, written: Mutex::default() }
+        Shared { disk: Mutex::new(disk), changed: Condvar::new(), time, written: Mutex::default() }
     }
 
     /// Returns where the node has written. The disk may be locked before this, but not after it.
@@ -125,7 +128,7 @@ impl Shared {
                 let done = perform(&mut disk);
                 disk.crash(fault_id, &armed, &self.time);
                 // Wake the delayed syncs: the killed process cannot exit until they have returned.
-                self.lost.notify_all();
+                self.changed.notify_all();
                 done
             }
         }
@@ -202,19 +205,38 @@ impl Shared {
         self.at_point_or_failing(thread, (operation, ino, None), begin, drop_dirty_pages)
     }
 
-    /// Ends a sync after its injected delay. A power cut during the delay makes the sync fail at
-    /// once.
+    /// Ends a sync after its injected delay or hang. It fails at once if meanwhile the power is cut
+    /// or its process is killed.
     pub fn end_sync(&self, sync: DelayedSync) -> io::Result<()> {
         let mut disk = self.lock();
-        if self.time.is_virtual() && !sync.delay.is_zero() {
-            self.time.delay(sync.thread, sync.delay);
-            disk.held_syncs.push((self.time.now() + sync.delay, sync));
+        if sync.is_instant() {
+            return disk.end_sync(&sync);
+        }
+        let until = self.time.now() + sync.delay;
+        if self.time.is_virtual() {
+            if sync.hangs {
+                self.time.hold_until_released(sync.thread);
+                disk.hanging_syncs.push(sync);
+            } else {
+                self.time.delay(sync.thread, sync.delay);
+                disk.held_syncs.push((until, sync));
+            }
             return Ok(());
         }
-        if !sync.delay.is_zero() {
-            let waited = self
-                .lost
-                .wait_timeout_while(disk, sync.delay, |disk| disk.power_cuts == sync.power_cuts);
+        while disk.power_cuts == sync.power_cuts {
+            let left = if sync.hangs && disk.faults.hangs() {
+                Duration::MAX
+            } else {
+                until.saturating_sub(self.time.now())
+            };
+            if left.is_zero() {
+                break;
+            }
+            // The kernel lets no thread die while a FUSE server has its request.
+            if is_being_killed(sync.thread) {
+                return Err(Errno::EINTR.into());
+            }
+            let waited = self.changed.wait_timeout(disk, left.min(KILL_POLL_INTERVAL));
             disk = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
         disk.end_sync(&sync)
@@ -223,4 +245,12 @@ impl Shared {
     pub fn sync(&self, thread: u32, scope: Scope) -> io::Result<()> {
         self.end_sync(self.begin_sync(thread, scope)?)
     }
+}
+
+/// Returns whether SIGKILL is pending for a thread. Linux sends that to each thread of a process
+/// that ends, for whatever reason.
+fn is_being_killed(thread: u32) -> bool {
+    const SIGKILL_BIT: u64 = 1 << (nix::libc::SIGKILL - 1);
+    labrys_host::proc::status(thread.cast_signed())
+        .is_some_and(|status| (status.sigpnd | status.shdpnd) & SIGKILL_BIT != 0)
 }

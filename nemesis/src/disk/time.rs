@@ -40,4 +40,19 @@ impl Time {
             Time::Virtual(clock) => drop(clock.hold(thread, clock.now() + delay)),
         }
     }
+
+    /// On virtual time, keeps the current request of `thread` from returning until
+    /// [`Time::release`].
+    pub fn hold_until_released(&self, thread: u32) {
+        if let Time::Virtual(clock) = self {
+            // This fails if the request is the kernel's own, which nobody waits for.
+            let _ = clock.hold_until_released(thread);
+        }
+    }
+
+    pub fn release(&self) {
+        if let Time::Virtual(clock) = self {
+            clock.release().expect("the clock's file is in memory");
+        }
+    }
 }

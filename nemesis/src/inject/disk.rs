@@ -1,5 +1,5 @@
-//! Disk faults: a full, failing, slow or corrupting disk, implemented by the disk mounted over the
-//! node's directory ([`crate::run_disk`]).
+//! Disk faults: a full, failing, slow, hanging or corrupting disk, implemented by the disk mounted
+//! over the node's directory ([`crate::run_disk`]).
 //!
 //! The disk counts the affected operations, and that count is the evidence. Corruption takes effect
 //! only when a program reads it.
@@ -12,7 +12,7 @@
 //! If the disk process has died, its mount is removed, and the daemon restarts on the last visible
 //! state in the underlying directory.
 
-use labrys_faults::types::{DiskFault, DiskKind, Effect, Fault};
+use labrys_faults::types::{DiskKind, Effect, Fault};
 use labrys_seed::Seed;
 
 use super::injector::{Injector, Node, StepError, StepResult};
@@ -55,7 +55,7 @@ impl Injector for Disk {
         if let Some(answer) = end_action(node)? {
             let operations = record_operations(node, &answer);
             let is_slow =
-                matches!(node.fault.resolved, Fault::Disk { fault: DiskFault::SlowSyncMs(_), .. });
+                matches!(node.fault.resolved, Fault::Disk { fault, .. } if fault.only_delays());
             if operations > 0 && !is_slow {
                 wait_for_exit_or_progress(node, &answer)?;
             }

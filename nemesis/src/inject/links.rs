@@ -291,7 +291,7 @@ impl RuleKind {
     pub fn purpose(self) -> &'static str {
         match self {
             RuleKind::Drop => "partitions",
-            RuleKind::DropData => "--inbound-cut",
+            RuleKind::DropData => "a node that can only send, or only receive",
             RuleKind::Loss => "packet loss",
             RuleKind::Reset => "connection resets",
             RuleKind::Duplicate => "packet duplication",

@@ -105,6 +105,9 @@ pub(crate) fn properties(facts: &Facts<'_>) -> Html {
 /// Names the requested kinds of faults. If those are too many, names the faults that were active,
 /// at the violation if there is one, and counts the rest.
 fn faults(facts: &Facts<'_>) -> String {
+    if facts.has_stopped_before_faults() {
+        return "none: the run stopped before the first".to_owned();
+    }
     let run = facts.inputs.run;
     // A test begins its faults without requesting them.
     let requested = if run.faults.is_empty() { &facts.fault_kinds } else { &run.faults };

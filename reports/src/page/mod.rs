@@ -55,6 +55,7 @@ pub(crate) fn html(facts: &Facts<'_>, pictures: &Rendered) -> String {
     let summary = html! {
         (sections::exercised(facts))
         (sections::plot(facts, "rate", "Rate", &pictures.rate_svg))
+        (sections::outages(facts, pictures.outages_svg.as_deref()))
     };
     let body = html! {
         body class=(validity.name()) data-timeline="not started" {
@@ -131,6 +132,7 @@ fn navigation(facts: &Facts<'_>, logs: &Logs<'_>) -> Html {
             a href="#timeline" { "Timeline" }
             @if !logs.lines.is_empty() || !logs.files.is_empty() { a href="#logs" { "Logs" } }
             @if explained { a href="#exercised" { "Summary" } }
+            @if sections::longest_outage(facts).is_some() { a href="#outages" { "Outages" } }
             @if !facts.faults.is_empty() { a href="#faults" { "Faults" } }
             a href="#latency" { "Latency" }
             @if !facts.keys.is_empty() { a href="#keys" { "Keys" } }

@@ -65,6 +65,24 @@ pub(super) fn exercised(facts: &Facts<'_>) -> Html {
     }
 }
 
+pub(super) fn longest_outage(facts: &Facts<'_>) -> Option<String> {
+    crate::outages::longest(facts.inputs.verdict.coverage.as_ref()?)
+}
+
+pub(super) fn outages(facts: &Facts<'_>, svg: Option<&str>) -> Html {
+    html! {
+        @if let Some(longest) = longest_outage(facts) {
+            section.plot #outages {
+                h2 { "Outages" }
+                p { "Time without a write on the healthy nodes: " (longest) "." }
+                @if let Some((coverage, svg)) = facts.inputs.verdict.coverage.as_ref().zip(svg) {
+                    (crate::outages::figure(&coverage.outages, svg))
+                }
+            }
+        }
+    }
+}
+
 fn functions(facts: &Facts<'_>) -> Html {
     let measured = facts.times == Times::Measured;
     let row =

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use labrys_checker::coverage::OutageTable;
 use labrys_checker::verdict::{UnknownKind, Validity};
 use maud::{Html, html};
 use serde_json::{Value, json};
@@ -12,7 +13,7 @@ use crate::columns::script_safe;
 use crate::describe::{count, display_name, listed, plural, shortened};
 use crate::page::sections::head;
 use crate::page::{document, encoded_path, show_fragment};
-use crate::{ViolationSummary, summary};
+use crate::{ViolationSummary, outages, summary};
 
 const SCRIPT: [&str; 2] = [include_str!("../assets/dom.js"), include_str!("../assets/index.js")];
 /// Maximum length of a reason or a command, in characters.
@@ -83,6 +84,7 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
                     h2 { "Runs" }
                     div #table { noscript { p { "The table of runs needs JavaScript." } } }
                 }
+                (outages_section(runs))
             }
             script type="application/json" id="runs-data" {
                 (Html::from_already_escaped(script_safe(&data.to_string())))
@@ -91,6 +93,26 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
         }
     };
     document(&title, &body)
+}
+
+/// Renders the outages of each series. Different systems do not belong in one table.
+fn outages_section(runs: &[RunSummary]) -> Html {
+    let mut series: BTreeMap<_, Vec<&OutageTable>> = BTreeMap::new();
+    for run in runs.iter().filter(|run| !run.outages.is_empty()) {
+        series.entry((&run.name, &run.system)).or_default().push(&run.outages);
+    }
+    html! {
+        @if !series.is_empty() {
+            section.plot #outages {
+                h2 { "Outages" }
+                @for ((name, system), tables) in series.into_iter().take(GROUPS_LIMIT) {
+                    @let table = OutageTable::merged(tables);
+                    h3 { (display_name(name)) @if system != name { ": " (display_name(system)) } }
+                    (outages::figure(&table, &outages::svg(&table).unwrap_or_default()))
+                }
+            }
+        }
+    }
 }
 
 /// Summarizes the index for the terminal: the number of runs with each verdict, and their

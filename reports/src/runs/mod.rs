@@ -5,6 +5,7 @@ mod groups;
 mod index;
 mod live;
 
+use labrys_checker::coverage::OutageTable;
 use labrys_checker::verdict::{Validity, Verdict};
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +47,9 @@ pub struct RunSummary {
     pub violations: Vec<ViolationSummary>,
     /// Number of faults in the run, if it is known.
     pub fault_count: Option<usize>,
+    /// Its outages under each kind of fault.
+    #[serde(skip_serializing_if = "OutageTable::is_empty")]
+    pub outages: OutageTable,
     /// The command that repeats the run; empty if unknown.
     pub command: String,
     /// The run directory relative to the index; empty if the run has none.

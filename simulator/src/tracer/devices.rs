@@ -37,12 +37,14 @@ impl Devices {
         Ok(())
     }
 
-    /// Sends a notice to each device in turn. Returns the first error that one of them reports.
-    pub fn notify(&mut self, notice: Notice) -> Result<(), Errno> {
+    /// Sends a notice to each device in turn, and then calls `after` with its PID. Returns the first
+    /// error that one of them reports.
+    pub fn notify(&mut self, notice: Notice, mut after: impl FnMut(u32)) -> Result<(), Errno> {
         let line = serde_json::to_string(&notice).expect("a notice has no map") + "\n";
         let mut errno = 0;
         self.running.retain_mut(|(child, socket)| {
             let answered = socket.write_all(line.as_bytes()).and_then(|()| answer(socket));
+            after(child.id());
             match answered {
                 Ok(number) if errno == 0 => errno = number,
                 Ok(_) => {}

@@ -505,9 +505,9 @@ pub fn confine(command: &mut Command) -> &mut Command {
     }
 }
 
-/// The three words from which the vDSO computes the time, shared with all tracees, and three for
+/// The three words from which the vDSO computes the time, shared with all tracees, and four for
 /// [devices](crate::device::Clock).
-pub struct ClockPage(&'static [AtomicI64; 6]);
+pub struct ClockPage(&'static [AtomicI64; 7]);
 
 impl ClockPage {
     /// Maps the first page of `file` for the rest of this process's life.
@@ -554,6 +554,11 @@ impl ClockPage {
     /// Returns and clears the flag with which a device announces a power cut.
     pub fn take_power_cut(&self) -> bool {
         self.0[5].swap(0, Ordering::Relaxed) != 0
+    }
+
+    /// Returns and clears the flag with which a device releases its threads.
+    pub fn take_release(&self) -> bool {
+        self.0[6].swap(0, Ordering::Relaxed) != 0
     }
 }
 

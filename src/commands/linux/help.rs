@@ -14,7 +14,7 @@ use crate::help::list_row;
 const HEADINGS: &[(&str, &str)] = &[
     ("Test", "system nodes workload model nemesis time-limit seed option defect bug control swarm"),
     ("Clients", "concurrency rate key-count ops-per-key unique-values operation-timeout"),
-    ("Faults", "faults nemesis-interval failover-time require-effect inbound-cut"),
+    ("Faults", "faults nemesis-interval failover-time require-effect lasting-faults inbound-cut"),
     (
         "Checks",
         "finally fail-fast consistency check-time-limit recovery-timeout max-outage \

@@ -11,8 +11,9 @@ use labrys_config::files::from_here;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{Sweep, TestConfig, TestOptions, interrupt};
 use labrys_faults::types::Family;
-use labrys_recorded::result::{RunResult, line_of_trials, never_covered};
+use labrys_recorded::result::{RunResult, line_of_trials, never_covered, outages_of};
 use labrys_recorded::runs::{self, RecordedRun};
+use labrys_reports::outages;
 use labrys_reports::{scope, summary};
 use labrys_run::campaign_file::CampaignFile;
 use labrys_run::doctor::missing_families;
@@ -102,6 +103,7 @@ pub fn print_caveats(runs: &[RunResult], system: &System) {
     print!("{}", scope::line("not covered", &not_covered));
     print!("{}", line_of_trials(runs));
     print!("{}", line_of_styles(runs));
+    print!("{}", outages::text_table("outages", &outages_of(runs)));
     let advice = system.description.states.iter().find_map(|(name, state)| {
         let gap = Gap::StatesNotReached { states: vec![name.clone()] }.to_string();
         not_covered.contains(&gap.as_str()).then_some((name, state.needs.as_ref()?))

@@ -160,7 +160,11 @@ fn has_fault(fault: &Fault) -> bool {
         Fault::IoPoint { .. }
         | Fault::Clock { change: ClockChange::JumpBackMs(_) | ClockChange::BehindMs(_), .. }
         | Fault::Disk {
-            fault: DiskFault::ReadsFail | DiskFault::NextReadFails | DiskFault::NextWriteFails,
+            fault:
+                DiskFault::ReadsFail
+                | DiskFault::NextReadFails
+                | DiskFault::NextWriteFails
+                | DiskFault::SyncsHang,
             ..
         } => false,
         other => !MISSING_FAMILIES.contains(&other.family()),

@@ -349,7 +349,10 @@ impl World {
                 return machine.disk.fail_next_sync(FailureKind::InputOutput);
             }
             // Rejected by configuration validation.
-            DiskFault::ReadsFail | DiskFault::NextReadFails | DiskFault::NextWriteFails => return,
+            DiskFault::ReadsFail
+            | DiskFault::NextReadFails
+            | DiskFault::NextWriteFails
+            | DiskFault::SyncsHang => return,
             DiskFault::FlipBit
             | DiskFault::Truncate
             | DiskFault::StaleChunk

@@ -138,6 +138,7 @@ impl SimulatedNode {
                 DiskFault::WritesFail => self.disk.fail_appends(FailureKind::InputOutput),
                 DiskFault::SyncsFail => self.disk.fail_syncs(FailureKind::InputOutput),
                 DiskFault::SlowSyncMs(_)
+                | DiskFault::SyncsHang
                 | DiskFault::NextSyncFails
                 | DiskFault::NextReadFails
                 | DiskFault::NextWriteFails

@@ -635,6 +635,7 @@ impl World {
         let is_fault = cause.may_be_disk && self.nemesis.breaks_disk_of(&self.nodes[node].name);
         let exit = Observation::Exit {
             is_restarted: false,
+            unix_ms: None,
             node: self.nodes[node].name.clone(),
             status: ExitStatus::Other(cause.status.to_owned()),
             expected: is_fault,

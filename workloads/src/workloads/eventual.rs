@@ -71,7 +71,7 @@ fn build(
         recovery_ns: options.recovery_ms.saturating_mul(1_000_000),
         learned: Shared::default(),
     };
-    let Workload { generator, again, old_keys, final_generator } = options
+    let Workload { generator, prolonged, again, old_keys, final_generator } = options
         .workload(options.on_keys(name, &keys, operations), last.clone().generator())
         .updating_old_keys(options, update);
     let recorded = |generator: BoxGenerator| {
@@ -80,6 +80,7 @@ fn build(
     };
     Workload {
         generator: recorded(generator),
+        prolonged: recorded(prolonged),
         again: recorded(again),
         old_keys: recorded(old_keys),
         final_generator: recorded(final_generator),

@@ -209,6 +209,8 @@ pub struct Workload {
     /// The main phase, including rate and time limit. Uses only client threads; add nemesis
     /// operations with [`any`](crate::generator::any).
     pub generator: BoxGenerator,
+    /// Goes on where the main phase has stopped, at a low rate and without a time limit.
+    pub prolonged: BoxGenerator,
     /// The first part of the final phase, run once the system has recovered: the workload's
     /// operations, until each kind has succeeded, for at most [`WorkloadOptions::recovery_ms`].
     /// Built-in workloads use fresh keys, since a new write could hide the loss of an old one.
@@ -220,6 +222,10 @@ pub struct Workload {
     /// [`WorkloadOptions::recovery_ms`].
     pub final_generator: BoxGenerator,
 }
+
+/// The most operations per second of [`Workload::prolonged`]. About a third are writes of healthy
+/// nodes, which times an outage to a tenth of a second.
+const PROLONGED_RATE: f64 = 30.0;
 
 /// The two occasions on which a workload generates its operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -348,19 +354,27 @@ impl WorkloadOptions {
         final_generator: BoxGenerator,
         is_success: fn(&Event) -> bool,
     ) -> Workload {
-        let paced = |round, rate: Option<f64>| match rate {
-            None => operations(round),
-            Some(rate) => operations(round)
+        let paced = |operations: BoxGenerator, rate: Option<f64>| match rate {
+            None => operations,
+            Some(rate) => operations
                 .stagger(Duration::from_secs_f64(1.0 / rate), self.seed.fork("rate"))
                 .boxed(),
         };
         let kinds = Kinds::default();
-        let main = paced(Round::Main, self.rate_per_second)
+        let shared = Shared::new(operations(Round::Main));
+        let main = paced(shared.clone().boxed(), self.rate_per_second)
             .time_limit(Duration::from_millis(self.time_limit_ms));
-        let rate = self.rate_per_second.unwrap_or(f64::MAX).clamp(AGAIN_RATES.0, AGAIN_RATES.1);
-        let again = Bounded(paced(Round::Again, Some(rate)), Again::new(kinds.clone(), is_success));
+        let rate = self.rate_per_second.unwrap_or(f64::MAX);
+        let prolonged = paced(shared.boxed(), Some(rate.min(PROLONGED_RATE)));
+        let again = paced(operations(Round::Again), Some(rate.clamp(AGAIN_RATES.0, AGAIN_RATES.1)));
+        let again = Bounded(again, Again::new(kinds.clone(), is_success));
+        let recorded = |generator: BoxGenerator| {
+            let kinds = kinds.clone();
+            on_clients(generator.inspect(move |event| kinds.record(event))).boxed()
+        };
         Workload {
-            generator: on_clients(main.inspect(move |event| kinds.record(event))).boxed(),
+            generator: recorded(main.boxed()),
+            prolonged: recorded(prolonged),
             again: on_clients(again.time_limit(self.recovery())).boxed(),
             old_keys: on_clients(from_iter([])).boxed(),
             final_generator: on_clients(final_generator).boxed(),

@@ -111,7 +111,8 @@ impl Workload {
                 phases(vec![reads.boxed(), writes]).boxed()
             }
         };
-        self.generator = self.generator.inspect(note_keys).boxed();
+        self.generator = self.generator.inspect(note_keys.clone()).boxed();
+        self.prolonged = self.prolonged.inspect(note_keys).boxed();
         self.again = self.again.inspect(note_kind).boxed();
         self
     }

@@ -6,7 +6,7 @@
 //! - After the last fault, every kind of operation works again, and the final reads follow
 //!   (`operations`, `keys`).
 //! - No function was only ever rejected, and no reply was unreadable (`operations`).
-//! - The system was not down for many failover times while no fault was active (`outages`).
+//! - The system was not down for many failover times while no fault was active (`down`).
 //! - Each fault that the user named took effect, and disk faults reached the data (`faults`).
 //! - The user's own checkers object when the results are scrambled (`scramble`).
 //! - The harness has recorded no [`Observation::NotTested`].
@@ -14,10 +14,10 @@
 //! Only a history with an [`Observation::Planned`] has an account. Other tools' histories are not
 //! held to these conditions.
 
+mod down;
 mod faults;
 mod keys;
 mod operations;
-mod outages;
 mod run;
 mod scramble;
 
@@ -29,12 +29,16 @@ use labrys_sort::SharedSort as _;
 use rustc_hash::FxHashSet;
 
 use self::run::Run;
+use super::availability::Service;
+use super::invariants::{ONE_LEADER_PER_TERM, REPLICAS_AGREE};
+use super::nodes::leaders;
 pub use crate::types::account::{
     Attempts, Coverage, ExcusedError, FaultCoverage, FunctionCoverage, Gap, LatePass, Missed,
     Tally, TrialCoverage,
 };
 use crate::types::checker::{Checker, Context};
 use crate::types::observer::{Observation, groups, observations};
+pub use crate::types::outage_table::{LongestOutage, OutageRow, OutageTable};
 use crate::types::verdict::{CheckVerdict, UnknownKind, Verdict};
 
 /// The name of the check that fails if a run has a decisive gap.
@@ -75,7 +79,7 @@ pub fn of(history: &History) -> Option<Coverage> {
     };
     gaps.extend(on_key);
     let works_again = !gaps.iter().any(Gap::is_decisive);
-    gaps.extend(outages::gaps(&run).into_iter().filter(|gap| !is_retrying(gap)));
+    gaps.extend(down::gaps(&run).into_iter().filter(|gap| !is_retrying(gap)));
     for seen in &run.observations {
         if let Observation::NotTested(reason) = seen {
             gaps.push(Gap::NotTested { reason: reason.clone() });
@@ -83,11 +87,14 @@ pub fn of(history: &History) -> Option<Coverage> {
     }
     gaps.extend(faults::gaps(&run));
     let unknown = run.operations.iter().filter(|operation| operation.is_unknown());
+    let service = Service::of(history, &run.operations);
     let mut coverage = Coverage {
+        longest_outage: service.longest(),
+        outages: service.table(),
         functions,
         faults: faults::tallies(&run),
-        recovery_ms: if works_again { outages::recovery_ms(&run) } else { None },
-        leader_changes: leader_changes(&run, history),
+        recovery_ms: if works_again { down::recovery_ms(&run) } else { None },
+        leader_changes: leader_changes(history),
         unknown_outcomes: unknown.count() as u64,
         excused_errors: super::invariants::excused_errors(history),
         trials: run.planned.trials.clone(),
@@ -136,6 +143,7 @@ pub(crate) fn add_to(
         );
     }
     coverage.gaps.extend(verdict.not_checked.drain(..).map(|what| Gap::NotChecked { what }));
+    coverage.gaps.extend(hidden_node_state(history, verdict));
     let are_random = observations(history)
         .any(|(_, seen)| matches!(seen, Observation::Planned(planned) if planned.are_random));
     let doubt = coverage.gaps.iter().find_map(|gap| match gap.unknown_kind()? {
@@ -151,22 +159,38 @@ pub(crate) fn add_to(
     verdict.coverage = Some(coverage);
 }
 
+fn hidden_node_state(history: &History, verdict: &Verdict) -> Option<Gap> {
+    let of_nodes = [ONE_LEADER_PER_TERM, REPLICAS_AGREE];
+    let missing = of_nodes
+        .iter()
+        .map(|checker| checker.name())
+        .filter(|name| !verdict.checks.iter().any(|check| check.checker == *name));
+    let missing: Vec<&str> = missing.collect();
+    let is_black_box = verdict.spec.run.as_ref().is_some_and(|run| run.is_black_box);
+    let why = if is_black_box {
+        "the nodes are checked as black boxes"
+    } else if missing == [ONE_LEADER_PER_TERM.name()] {
+        "this system's client does not report each node's election term"
+    } else {
+        "this system's client reports no election terms, and no `digest` of the nodes' data was \
+         compared"
+    };
+    let has_leader = observations(history)
+        .any(|(_, seen)| matches!(seen, Observation::Leader { .. } | Observation::Primary { .. }));
+    let what = format!("{}, because {why}", missing.join(", "));
+    (!missing.is_empty() && has_leader).then_some(Gap::HiddenState { what })
+}
+
 fn fails_a_series(gap: &Gap) -> bool {
     gap.unknown_kind().is_some_and(|kind| kind != UnknownKind::FaultMissed)
 }
 
 /// Counts the leaders that follow an earlier one of the same group.
-fn leader_changes(run: &Run<'_>, history: &History) -> Option<u64> {
+fn leader_changes(history: &History) -> Option<u64> {
     let groups = groups(history);
-    let mut leaders = 0;
-    let mut led_groups = FxHashSet::default();
-    for seen in &run.observations {
-        if let Observation::Leader { node, .. } | Observation::Primary { node } = seen {
-            leaders += 1;
-            led_groups.insert(groups.get(node));
-        }
-    }
-    (leaders > 0).then(|| leaders - led_groups.len() as u64)
+    let leaders = leaders(history);
+    let led_groups: FxHashSet<_> = leaders.iter().map(|leader| groups.get(&leader.node)).collect();
+    (!leaders.is_empty()).then(|| (leaders.len() - led_groups.len()) as u64)
 }
 
 /// Returns the situations that expose many bugs and did not occur.

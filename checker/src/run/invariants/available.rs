@@ -1,25 +1,20 @@
-//! [`Available`]: checks limits on outages, recovery time and success rate.
+//! [`Available`]: checks a system's promise to stay available, and the user's limits on outages,
+//! recovery time and success rate. [`crate::availability`] says what an outage is.
 //!
-//! An *outage* is an interval in which some operation is pending and none succeeds. It starts at
-//! the last success or, if no operation was pending then, at the next invocation, and it ends at
-//! the next success. Failures and timeouts are not successes. The limits are options, because an
-//! acceptable outage depends on the faults, the system's timeouts and the machine. A run that
-//! exceeds a limit is *invalid*.
-//!
-//! The measured interval starts with the first operation. It ends when the last operation completes
-//! or when the harness starts to wait for recovery, whichever comes first.
-//!
-//! The limits apply to the whole cluster, not to each side of a network partition. Clients may fail
-//! over to another node, and the history does not record which one.
+//! The limits are options, because an acceptable outage depends on the faults, the system's
+//! timeouts and the machine. They apply whatever the faults are. A run that exceeds one is
+//! *invalid*.
 //!
 //! O(n log n) for n operations.
 
 use std::time::Duration;
 
-use labrys_history::{Completion, EventKind, History, is_answer};
+use labrys_history::{EventKind, History, is_answer};
 
+use crate::run::availability::{Judgement, Outage, Service, recovery_wait_start_ns};
 use crate::support::spans::{merged, span};
 use crate::types::checker::{CheckError, Checker, Context};
+use crate::types::lasting::Promise;
 use crate::types::observer::{self, Observation, applied_faults};
 use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, UnknownKind, Validity};
 
@@ -30,6 +25,8 @@ pub const COUNTED_OUTAGE: Duration = Duration::from_millis(500);
 /// The checker `available`.
 #[derive(Clone, Debug, Default)]
 pub struct Available {
+    /// What the system promises.
+    pub promise: Option<Promise>,
     /// Maximum length of an outage.
     pub longest: Option<Duration>,
     /// Maximum share of the run spent in outages of at least [`COUNTED_OUTAGE`].
@@ -44,54 +41,46 @@ pub struct Available {
     pub conditional: Vec<&'static str>,
 }
 
-/// An interval of history time.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Span {
-    from_ns: u64,
-    to_ns: u64,
+fn duration(outage: &Outage) -> Duration {
+    Duration::from_nanos(outage.duration_ns())
 }
 
-impl Span {
-    fn duration(self) -> Duration {
-        Duration::from_nanos(self.to_ns - self.from_ns)
-    }
-
-    /// Returns the time at which the interval's length reaches `limit`.
-    fn exceeds_ns(self, limit: Duration) -> u64 {
-        self.from_ns.saturating_add(u64::try_from(limit.as_nanos()).unwrap_or(u64::MAX))
-    }
+/// Returns the time at which the length of an outage reaches `limit`.
+fn exceeds_ns(outage: &Outage, limit: Duration) -> u64 {
+    outage.from_ns.saturating_add(u64::try_from(limit.as_nanos()).unwrap_or(u64::MAX))
 }
 
 /// The measurements that are compared with the limits.
 struct Metrics {
-    longest: Span,
+    longest: Outage,
+    /// Whether some operation has succeeded during that one, such as a read.
+    is_partial: bool,
     /// Number of outages of at least [`COUNTED_OUTAGE`].
     outages: usize,
     outage_percent: f64,
     /// The longest time from the end of a fault to the next success.
-    recovery: Span,
+    recovery: Outage,
     success_percent: f64,
 }
 
 impl Metrics {
     /// The longest outage and the longest recovery count only up to `end_ns`.
-    fn until(history: &History, end_ns: u64, conditional: &[&str]) -> Metrics {
-        let cut =
-            |span: &Span| Span { from_ns: span.from_ns.min(end_ns), to_ns: span.to_ns.min(end_ns) };
-        let (outages, measured) = outages(history);
-        let counted: Vec<Duration> = outages
-            .iter()
-            .map(|outage| outage.duration())
-            .filter(|duration| *duration >= COUNTED_OUTAGE)
-            .collect();
+    fn until(history: &History, service: &Service, end_ns: u64, conditional: &[&str]) -> Metrics {
+        let durations = service.outages.iter().map(duration);
+        let counted: Vec<Duration> = durations.filter(|it| *it >= COUNTED_OUTAGE).collect();
         let share =
-            counted.iter().sum::<Duration>().as_secs_f64() / measured.as_secs_f64().max(1e-9);
-        let longest = |spans: &[Span]| spans.iter().map(cut).max_by_key(|span| span.duration());
+            counted.iter().sum::<Duration>().as_nanos() as f64 / service.measured_ns.max(1) as f64;
+        let longest = |outages: &[Outage]| {
+            outages.iter().map(|outage| outage.within(0, end_ns)).max_by_key(duration)
+        };
+        let worst = longest(&service.outages).unwrap_or_default();
+        let is_within = |time_ns: u64| worst.from_ns < time_ns && time_ns < worst.to_ns;
         Metrics {
-            longest: longest(&outages).unwrap_or_default(),
+            longest: worst,
+            is_partial: history.each_operation().any(|it| it.is_ok() && is_within(span(&it).1)),
             outages: counted.len(),
             outage_percent: 100.0 * share,
-            recovery: longest(&recoveries(history, outages)).unwrap_or_default(),
+            recovery: longest(&recoveries(history, service.outages.clone())).unwrap_or_default(),
             success_percent: success_percent(history, conditional),
         }
     }
@@ -110,17 +99,20 @@ impl Available {
 
     /// Returns a message and a timestamp for each exceeded limit.
     fn violations(&self, metrics: &Metrics) -> Vec<(String, u64)> {
-        let Metrics { longest, outages, outage_percent, recovery, success_percent } = metrics;
-        let seconds = |span: &Span| (span.duration().as_secs_f64(), span.from_ns as f64 / 1e9);
+        let Metrics { longest, is_partial, outages, outage_percent, recovery, success_percent } =
+            metrics;
+        let seconds =
+            |outage: &Outage| (duration(outage).as_secs_f64(), outage.from_ns as f64 / 1e9);
         let mut violations = Vec::new();
-        if let Some(limit) = self.longest.filter(|limit| longest.duration() > *limit) {
+        if let Some(limit) = self.longest.filter(|limit| duration(longest) > *limit) {
             let (duration, from) = seconds(longest);
+            let what = if *is_partial { "write" } else { "operation" };
             let limit_s = limit.as_secs_f64();
             let message = format!(
-                "no operation succeeded for {duration:.1} s, from {from:.1} s on; the limit is \
+                "no {what} succeeded for {duration:.1} s, from {from:.1} s on; the limit is \
                  {limit_s:.1} s (--max-outage)"
             );
-            violations.push((message, longest.exceeds_ns(limit)));
+            violations.push((message, exceeds_ns(longest, limit)));
         }
         if let Some(limit) = self.max_percent.filter(|limit| outage_percent > limit) {
             let outages_of = if *outages == 1 { "outage of" } else { "outages of" };
@@ -130,14 +122,14 @@ impl Available {
             );
             violations.push((message, longest.from_ns));
         }
-        if let Some(limit) = self.recovery.filter(|limit| recovery.duration() > *limit) {
+        if let Some(limit) = self.recovery.filter(|limit| duration(recovery) > *limit) {
             let (duration, from) = seconds(recovery);
             let limit_s = limit.as_secs_f64();
             let message = format!(
                 "the system did not recover for {duration:.1} s after the end of a fault, from \
                  {from:.1} s on; the limit is {limit_s:.1} s (--max-recovery)"
             );
-            violations.push((message, recovery.exceeds_ns(limit)));
+            violations.push((message, exceeds_ns(recovery, limit)));
         }
         if let Some(limit) = self.min_success_percent.filter(|limit| success_percent < limit) {
             let message = format!(
@@ -156,7 +148,8 @@ impl Checker for Available {
     }
 
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
-        let metrics = Metrics::until(history, u64::MAX, &self.conditional);
+        let service = Service::of(history, &history.operations());
+        let metrics = Metrics::until(history, &service, u64::MAX, &self.conditional);
         let mut violations = self.violations(&metrics);
         let mut excuse = None;
         let cut_short =
@@ -167,10 +160,15 @@ impl Checker for Available {
             // A share of the whole run says nothing about the time before.
             let durations =
                 Available { max_percent: None, min_success_percent: None, ..self.clone() };
-            violations = durations.violations(&Metrics::until(history, lost_ns, &self.conditional));
+            violations = durations.violations(&Metrics::until(
+                history,
+                &service,
+                lost_ns,
+                &self.conditional,
+            ));
         }
         let tenths = |number: f64| (number * 10.0).round() / 10.0;
-        let milliseconds = |span: Span| span.duration().as_millis() as u64;
+        let milliseconds = |outage: Outage| duration(&outage).as_millis() as u64;
         let numbers = vec![
             ("outages", metrics.outages.into()),
             ("longest_outage_ms", milliseconds(metrics.longest).into()),
@@ -178,18 +176,23 @@ impl Checker for Available {
             ("longest_recovery_ms", milliseconds(metrics.recovery).into()),
             ("success_percent", tenths(metrics.success_percent).into()),
         ];
-        let (validity, reason) = match (violations.first(), excuse) {
-            (Some((message, _)), _) => (Validity::Invalid, message.clone()),
+        let mut evidence: Vec<Evidence> = violations
+            .into_iter()
+            .map(|(message, at_ns)| {
+                Evidence::broken(Anomaly::Unavailable, message, event_at(history, at_ns))
+            })
+            .collect();
+        if let Some(promise) = &self.promise {
+            let Judgement { violations, doubt } = service.judge(promise, history);
+            evidence.extend(violations);
+            excuse = excuse.or(doubt);
+        }
+        let (validity, reason) = match (evidence.first().and_then(Evidence::statement), excuse) {
+            (Some((message, _)), _) => (Validity::Invalid, message.to_owned()),
             (None, Some(excuse)) => (Validity::Unknown(UnknownKind::Suspect), excuse),
             (None, None) => (Validity::Valid, String::new()),
         };
-        let evidence = violations.into_iter().map(|(message, at_ns)| {
-            Evidence::broken(Anomaly::Unavailable, message, event_at(history, at_ns))
-        });
-        Ok(CheckVerdict {
-            evidence: evidence.collect(),
-            ..CheckVerdict::new(self.name(), validity, reason, numbers)
-        })
+        Ok(CheckVerdict { evidence, ..CheckVerdict::new(self.name(), validity, reason, numbers) })
     }
 }
 
@@ -209,69 +212,20 @@ fn event_at(history: &History, at_ns: u64) -> Vec<u64> {
     events.iter().nth(position).map(|event| event.index).into_iter().collect()
 }
 
-/// Returns the outages in time order, and the length of the measured interval.
-fn outages(history: &History) -> (Vec<Span>, Duration) {
-    let recovery_wait_start_ns = recovery_wait_start_ns(history);
-    let last_ns = recovery_wait_start_ns
-        .or_else(|| history.events().last().map(|event| event.time_ns))
-        .unwrap_or(0);
-    let mut waits: Vec<(u64, u64)> = Vec::new();
-    let mut successes: Vec<u64> = Vec::new();
-    for operation in history.operations() {
-        let invoked_ns = operation.invoke_time_ns();
-        if recovery_wait_start_ns.is_some_and(|start_ns| invoked_ns >= start_ns) {
-            continue;
-        }
-        waits.push(span(&operation));
-        if let Completion::Ok { time_ns, .. } = operation.completion() {
-            successes.push(time_ns);
-        }
-    }
-    successes.sort_unstable();
-    let last_invoked_ns = waits.iter().map(|(invoked_ns, _)| *invoked_ns).max().unwrap_or(0);
-    let waits = merged(waits);
-    let (Some(&(begin_ns, _)), Some(&(_, latest_ns))) = (waits.first(), waits.last()) else {
-        return (Vec::new(), Duration::ZERO);
-    };
-    let end_ns = latest_ns.min(last_ns).max(last_invoked_ns);
-    let waiting_from = |from_ns: u64| {
-        let next = waits.partition_point(|(invoked_ns, _)| *invoked_ns <= from_ns);
-        let is_waiting = next > 0 && waits[next - 1].1 > from_ns;
-        if is_waiting {
-            from_ns
-        } else {
-            waits.get(next).map_or(u64::MAX, |(invoked_ns, _)| *invoked_ns)
-        }
-    };
-    let mut found = Vec::new();
-    let mut success_ns = begin_ns;
-    for to_ns in successes.into_iter().filter(|success| *success < end_ns).chain([end_ns]) {
-        let from_ns = waiting_from(success_ns);
-        if from_ns < to_ns {
-            found.push(Span { from_ns, to_ns });
-        }
-        success_ns = to_ns;
-    }
-    (found, Duration::from_nanos(end_ns - begin_ns))
-}
-
 /// Returns the recovery intervals. Each starts when a fault ends and leaves no other fault active,
 /// and ends at the next success or the next fault. If no operation is pending when the fault ends,
 /// the interval starts at the next invocation. If no operation succeeds afterwards, the interval
 /// lasts until the harness observes recovery.
-fn recoveries(history: &History, mut outages: Vec<Span>) -> Vec<Span> {
+fn recoveries(history: &History, mut outages: Vec<Outage>) -> Vec<Outage> {
     if let (Some(last), Some((recovery, _))) =
         (outages.last().copied(), observer::recovery(history))
     {
-        let is_over = history
-            .each_operation()
-            .any(|operation| operation.is_ok() && span(&operation).1 == last.to_ns);
         // Without a final success, the outage continued while the harness waited.
-        if !is_over {
+        if !last.is_over {
             outages.pop();
         }
-        let from_ns = if is_over { last.to_ns } else { last.from_ns };
-        outages.push(Span { from_ns, to_ns: last.to_ns.max(recovery.time_ns) });
+        let from_ns = if last.is_over { last.to_ns } else { last.from_ns };
+        outages.push(Outage { from_ns, to_ns: last.to_ns.max(recovery.time_ns), is_over: true });
     }
     let faults = applied_faults(history);
     let active = faults.iter().map(|fault| (fault.applied_ns, fault.undone_ns.unwrap_or(u64::MAX)));
@@ -280,7 +234,7 @@ fn recoveries(history: &History, mut outages: Vec<Span>) -> Vec<Span> {
     let recovery = |((_, from_ns), next_ns): (&(u64, u64), u64)| {
         let position = outages.partition_point(|outage| outage.to_ns <= *from_ns);
         let outage = outages.get(position).filter(|outage| outage.from_ns < next_ns)?;
-        Some(Span { from_ns: outage.from_ns.max(*from_ns), to_ns: outage.to_ns.min(next_ns) })
+        Some(outage.within(*from_ns, next_ns))
     };
     active.iter().zip(next_ns).filter_map(recovery).collect()
 }
@@ -299,13 +253,6 @@ fn success_percent(history: &History, conditional: &[&str]) -> f64 {
     });
     let succeeded = attempts.iter().filter(|operation| operation.is_ok()).count();
     if attempts.is_empty() { 100.0 } else { 100.0 * succeeded as f64 / attempts.len() as f64 }
-}
-
-/// Returns the time at which the harness started to wait for recovery.
-fn recovery_wait_start_ns(history: &History) -> Option<u64> {
-    let (recovery, waited_ms) = observer::recovery(history)?;
-    let waited_ns = waited_ms.unwrap_or(0).saturating_mul(1_000_000);
-    Some(recovery.time_ns.saturating_sub(waited_ns))
 }
 
 #[cfg(test)]
@@ -367,8 +314,12 @@ mod tests {
         limits.check(history, &Context::default()).expect("a verdict")
     }
 
+    fn outages(history: &History) -> Vec<Outage> {
+        Service::of(history, &history.operations()).outages
+    }
+
     fn outages_ms(operations: &[(u64, u64, bool)], recovery_ms: Option<u64>) -> Vec<(u64, u64)> {
-        let (found, _) = outages(&history(operations, recovery_ms));
+        let found = outages(&history(operations, recovery_ms));
         found.iter().map(|outage| (outage.from_ns / 1_000_000, outage.to_ns / 1_000_000)).collect()
     }
 
@@ -438,7 +389,7 @@ mod tests {
             max_percent: Some(0.0),
             recovery: Some(Duration::from_millis(1)),
             min_success_percent: Some(100.0),
-            conditional: Vec::new(),
+            ..Available::default()
         };
         assert_eq!(checked(limits, &history(&[], None)).validity, Valid);
     }
@@ -448,7 +399,7 @@ mod tests {
         let operations = [(0, 10, true), (10, 3000, false), (3000, 3100, true), (3100, 3200, true)];
         let recoveries_ms = |recovery_ms, faults: &[(u64, u64)]| -> Vec<(u64, u64)> {
             let history = with_faults(history(&operations, recovery_ms), faults);
-            let found = recoveries(&history, outages(&history).0);
+            let found = recoveries(&history, outages(&history));
             found.iter().map(|span| (span.from_ns / 1_000_000, span.to_ns / 1_000_000)).collect()
         };
         assert_eq!(recoveries_ms(None, &[(20, 1000), (900, 1500)]), [(1500, 3100)]);
@@ -476,11 +427,12 @@ mod tests {
         let operations = [(0, 10, true), (100, 3000, true), (3000, 3100, false)];
         let recoveries_of = |recovery_ms, fault| {
             let history = with_faults(history(&operations, recovery_ms), &[fault]);
-            recoveries(&history, outages(&history).0)
+            recoveries(&history, outages(&history))
         };
-        let span = |from_ms: u64, to_ms: u64| Span {
+        let span = |from_ms: u64, to_ms: u64| Outage {
             from_ns: from_ms * 1_000_000,
             to_ns: to_ms * 1_000_000,
+            is_over: true,
         };
         assert_eq!(recoveries_of(None, (20, 50)), [span(100, 3000)]);
         // The last operation did not succeed, so the outage lasts until the harness observes

@@ -5,16 +5,17 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use anyhow::bail;
+use labrys_checker::coverage::OutageTable;
 use labrys_checker::verdict::{Anomaly, UnknownKind, Validity};
 use labrys_checker::violation::ViolationId;
 use labrys_config::files::from_here;
 use labrys_config::run_directory::RunDirectory;
-use labrys_recorded::result::{RunResult, SweepProgress, evidence, never_covered};
+use labrys_recorded::result::{RunResult, SweepProgress, evidence, never_covered, outages_of};
 use labrys_recorded::runs::repeat_command;
 use labrys_recorded::runs::{self, TOO_MANY_MISSED};
 use labrys_reports::ci::{Case, Suite};
-use labrys_reports::scope;
 use labrys_reports::summary::word;
+use labrys_reports::{outages, scope};
 use labrys_sort::{InsertAll as _, SharedSort as _};
 use serde::Serialize;
 
@@ -60,6 +61,8 @@ pub struct Summary<'a> {
     sweeps: BTreeMap<&'a str, SweepProgress>,
     /// What no valid run of a campaign has tested.
     not_covered: BTreeMap<&'a str, Vec<&'a str>>,
+    /// The outages of each campaign, under each kind of fault.
+    outages: BTreeMap<&'a str, OutageTable>,
     /// The number of runs that simulated campaigns have spent on real nodes.
     runs_on_real_nodes: usize,
     /// Number of further runs that were meant for real nodes, but could not start there.
@@ -219,6 +222,11 @@ impl<'a> Summary<'a> {
                 .campaigns
                 .iter()
                 .map(|(name, runs)| (name.as_str(), never_covered(runs)))
+                .insert_all(),
+            outages: results
+                .campaigns
+                .iter()
+                .map(|(name, runs)| (name.as_str(), outages_of(runs)))
                 .insert_all(),
             runs_on_real_nodes: all_runs
                 .clone()
@@ -394,6 +402,9 @@ impl<'a> Summary<'a> {
         for (campaign, swept) in &self.sweeps {
             let _ = writeln!(text, "sweep of {campaign}: {swept}");
             text += &swept.remarks();
+        }
+        for (campaign, table) in &self.outages {
+            text += &outages::text_table(&format!("outages of {campaign}"), table);
         }
         for (campaign, sentences) in &self.not_covered {
             text += &scope::line(&format!("not covered by {campaign}:"), sentences);

@@ -164,10 +164,16 @@ impl<'a> Search<'a> {
         Ok(helped)
     }
 
-    /// Tries to do without the liveness check, and without each of the system's options.
+    /// Tries to do without the liveness check, each lasting fault, and each of the system's options.
     fn reset_settings(&mut self) -> Tried {
         let mut helped =
             self.first_of([TestConfig { inbound_cut: InboundCut::None, ..self.best.clone() }])?;
+        for fault in self.best.lasting().unwrap_or_default() {
+            let mut others = self.best.lasting().unwrap_or_default();
+            others.retain(|other| *other != fault);
+            let lasting_faults = others.iter().map(ToString::to_string).collect();
+            helped |= self.first_of([TestConfig { lasting_faults, ..self.best.clone() }])?;
+        }
         for option in self.best.option.clone() {
             let mut candidate = self.best.clone();
             candidate.option.retain(|other| *other != option);

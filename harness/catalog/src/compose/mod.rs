@@ -81,6 +81,11 @@ const NO_POWER_CUTS: &str = "\
 # faults = [\"power-cut\"]
 ";
 
+const AVAILABILITY: &str = "\
+# Add this line if your system promises to serve while a minority of its nodes is broken.
+# stays-available = true
+";
+
 const TESTS_TEMPLATE: &str = "
 # Your driver gets these variables (docs/services.md).
 [environment]
@@ -311,8 +316,8 @@ fn client_of(protocol: Option<&str>, roles: &[Role], is_service: bool) -> String
             format!("{TESTS_TEMPLATE}# API_URL = \"http://{{{name}}}\"\n")
         }
         _ if is_service => TESTS_TEMPLATE.to_owned(),
-        (Some(name), _) => format!("client = \"{name}\"\n"),
-        (None, Some(_)) => format!("\n{CLIENT_TEMPLATE}"),
+        (Some(name), _) => format!("{AVAILABILITY}client = \"{name}\"\n"),
+        (None, Some(_)) => format!("{AVAILABILITY}\n{CLIENT_TEMPLATE}"),
         (None, None) => "# A `client` needs a role with a `port`. Without one, give a command as \
                          the workload (docs/services.md).\n"
             .to_owned(),

@@ -20,6 +20,7 @@ impl Description {
         let mut known = Variables::names_of(self);
         known.extend(self.definitions().into_keys().map(str::to_owned));
         self.check_settings()?;
+        self.check_availability()?;
         self.check_definitions(&known)?;
         self.check_node(&known)?;
         self.check_client(&known)?;

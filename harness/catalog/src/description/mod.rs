@@ -1,5 +1,6 @@
 //! [`Description`]: the contents of a `system.toml`. `docs/systems.md` is the guide for authors.
 
+mod availability;
 mod checks;
 mod container;
 mod definitions;
@@ -22,6 +23,7 @@ use labrys_sort::InsertAll as _;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+pub use self::availability::StaysAvailable;
 pub use self::container::{ContainerOptions, THIS_MACHINE};
 use self::oracles::LogPatterns;
 pub(crate) use self::paths::OWN_DIRECTORY;
@@ -157,8 +159,12 @@ pub struct Description {
     /// Whether the system's promises hold only with correct wall clocks. Otherwise default runs in
     /// the simulator step those clocks.
     pub relies_on_clocks: bool,
-    /// Whether the cluster makes progress while one node can send but not receive. Default runs
-    /// then include `--inbound-cut`.
+    /// Whether the system serves writes while a minority of each group is broken, perhaps with
+    /// exceptions. Default runs then have lasting faults, and an outage without an end is a
+    /// violation. See docs/availability.md.
+    pub stays_available: StaysAvailable,
+    /// Whether the other nodes keep one leader and one term while a node can send but not receive.
+    /// Default runs then include `--inbound-cut`, which needs a client that reports terms.
     pub tolerates_inbound_cuts: bool,
     /// Command that prints the system's version, for reports. It runs on this machine; its
     /// variables are `{program}` and `{system}`.

@@ -14,7 +14,9 @@ use labrys_checker::{ModelId, is_path};
 use labrys_config::inventory::Machine;
 use labrys_config::{ClockMechanism, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, invalid};
 use labrys_faults::plan::FaultKind;
-use labrys_faults::types::{Condition, Family, Fault, Trigger, TriggerEvent, sequence_groups};
+use labrys_faults::types::{
+    Condition, Family, Fault, Group, Trigger, TriggerEvent, sequence_groups,
+};
 use labrys_host::NodeCommandName;
 use labrys_testbed::image;
 
@@ -186,6 +188,18 @@ impl System {
                 self.name
             );
             return Err(invalid("--inbound-cut", problem));
+        }
+        let has_majorities = |group: &Group| group.nodes.len() > 2;
+        if !config.lasting()?.is_empty()
+            && !config.groups.is_empty()
+            && !config.groups.iter().any(has_majorities)
+        {
+            let problem = format!(
+                "no group of `{}` has a majority without one node. Remove the option, or raise a \
+                 `count` to 3",
+                self.name
+            );
+            return Err(invalid("--lasting-faults", problem));
         }
         self.check_defects(config)?;
         for trigger in config.faults.0.iter().filter_map(|fault| fault.trigger()) {

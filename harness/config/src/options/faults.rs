@@ -267,6 +267,7 @@ impl TestConfig {
             let needs = Needs::of_fault(fault, format!("fault {position} of the list"));
             self.check_needs(&needs, "--faults")?;
         }
+        self.check_lasting_faults()?;
         self.check_reboots()?;
         self.check_end_of_faults()?;
         self.check_targets()?;

@@ -14,6 +14,7 @@ mod concurrency;
 pub mod date;
 mod disk;
 mod faults;
+mod lasting;
 mod own_faults;
 mod recovery;
 mod secrets;
@@ -40,6 +41,7 @@ use crate::inventory::Inventory;
 pub use self::commands::UserCommands;
 pub use self::concurrency::{Concurrency, MIN_THREADS_FOR_TWO_WRITERS};
 pub use self::faults::{ClockMechanism, InboundCut, tolerated_families};
+pub use self::lasting::{example_of, fault_of};
 pub use self::own_faults::{OwnFault, OwnFaults};
 pub use self::recovery::RecoveryTimeout;
 pub use self::sweep::Sweep;
@@ -379,6 +381,14 @@ options! {
     /// simulator
     [value_name = "DURATION"]
     recovery_timeout: RecoveryTimeout = RecoveryTimeout(None);
+    /// Faults to hold until clients are served again; or all
+    ///
+    /// They follow the time limit one at a time, each on one node of a recovered cluster: kill,
+    /// pause, isolated, deaf, mute, partial-cut, disk-full, disk-errors or disk-hang. Each hits the
+    /// leader and then a follower, unless you add :leader or :follower. Default runs have a few if
+    /// the system promises `stays-available`. See docs/availability.md
+    [value_name = "KIND[:ROLE]", value_delimiter = ',']
+    lasting_faults: Vec<String> = Vec::new();
     /// Check liveness while one node can send but not receive
     ///
     /// The check comes at the end of the run, and the value selects the node. The other nodes must
@@ -395,9 +405,10 @@ options! {
     /// Time for the checker, after which the verdict is unknown
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     check_time_limit: Duration [serde "humantime_serde"] = Duration::from_secs(120);
-    /// Longest allowed time without a successful operation
+    /// Longest allowed outage
     ///
-    /// A longer outage makes the run invalid; 0s means unlimited
+    /// In an outage, clients of the healthy nodes try to write, and none is served. A longer one
+    /// makes the run invalid; 0s means unlimited
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     max_outage: Duration [serde "humantime_serde"] = Duration::ZERO;
     /// Largest allowed share of the run spent in outages

@@ -3,7 +3,7 @@
 
 use labrys_faults::plan::FaultKind;
 use labrys_faults::types::{
-    ClockChange, DiskFault, DiskKind, Family, Fault, PowerLoss, ResourceFault,
+    ClockChange, DiskKind, Family, Fault, PowerLoss, ResourceFault,
     why_unsupported_by_machine_clock,
 };
 
@@ -12,9 +12,6 @@ use super::{ClockMechanism, ConfigError, TestConfig, check, invalid};
 
 /// The reason why some faults are unsupported on remote machines.
 pub(super) const AGENT_LIMITATION: &str = "an agent acts only on its own node";
-
-/// Maximum sync delay. A process cannot be killed while it waits for a sync.
-const MAX_SYNC_DELAY_MS: u64 = 3_000;
 
 /// Kinds that can prevent a process from opening files.
 const KINDS_THAT_BLOCK_OPEN: [&str; 2] = ["resource", "resource-memory"];
@@ -36,7 +33,6 @@ pub(super) struct Needs {
     blocks_open: bool,
     sets_clock_back: bool,
     drift_percent: i32,
-    sync_delay_ms: u64,
 }
 
 impl Needs {
@@ -87,7 +83,6 @@ impl Needs {
             Fault::Resource { fault, .. } => {
                 needs.blocks_open = !matches!(fault, ResourceFault::CpuPercent(_));
             }
-            Fault::Disk { fault: DiskFault::SlowSyncMs(ms), .. } => needs.sync_delay_ms = *ms,
             _ => {}
         }
         needs
@@ -122,11 +117,6 @@ impl TestConfig {
         if let (DiskKind::Ext4, Some(fault)) = (self.disk, &needs.beyond_ext4) {
             return Err(invalid("disk", format!("`ext4` does not support {fault}")));
         }
-        check(
-            needs.sync_delay_ms <= MAX_SYNC_DELAY_MS,
-            option,
-            format!("`slow-sync-ms` must be at most {MAX_SYNC_DELAY_MS}"),
-        )?;
         if self.clock_by == ClockMechanism::Own {
             return check(
                 !needs.sets_clock_back || self.capabilities().has_virtual_time,

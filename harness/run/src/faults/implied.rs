@@ -38,7 +38,11 @@ pub(super) fn reach(fault: &Fault<Nodes>, evidence: &Evidence) -> Option<Reach> 
         }
         Fault::PowerCut { .. }
         | Fault::Disk {
-            fault: DiskFault::SlowSyncMs(_) | DiskFault::NextSyncFails | DiskFault::SyncsFail,
+            fault:
+                DiskFault::SlowSyncMs(_)
+                | DiskFault::SyncsHang
+                | DiskFault::NextSyncFails
+                | DiskFault::SyncsFail,
             ..
         } => Some(Reach::Disk),
         Fault::Disk { .. }
@@ -82,6 +86,9 @@ pub(crate) fn implied_faults(
             let is_promised = promised.contains(&family) || !has_all;
             return (is_default_run && within.is_none() && is_promised)
                 .then(|| (format!("the fault `{family}`"), Some(place), false));
+        }
+        if within.is_none() && !config.has_own_test() {
+            return Some((format!("the lasting fault `{}`", fault.name()), *reach, false));
         }
         let Some(owner) = within else {
             return Some((format!("the test's `{}`", fault.name()), *reach, true));

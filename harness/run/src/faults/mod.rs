@@ -27,7 +27,7 @@ pub(crate) use kept::kept_faults;
 pub use kept::{note_of_kept, pin};
 pub use link::{NemesisSetup, serve_nemesis};
 pub use planned::{announce, planned, unplanned_faults, without_unplanned_faults};
-pub(crate) use planned::{announce_for, possible_faults, requested_faults};
+pub(crate) use planned::{announce_for, possible_faults, promise_of, requested_faults};
 pub(crate) use start::{TrialsOnCluster, start_nemesis, start_nemesis_of_check};
 pub(crate) use trial_log::TrialLog;
 pub(crate) use triggers::{Awaited, Happened};

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use labrys_catalog::description::Description;
+use labrys_checker::lasting::Promise;
 use labrys_checker::observer::{Observation, Planned, RequestedFaults};
-use labrys_config::{ConfigError, NO_WORKLOAD, TestConfig, milliseconds, name_of};
+use labrys_config::{ConfigError, NO_WORKLOAD, TestConfig, example_of, milliseconds, name_of};
 use labrys_faults::plan::{FaultKind, LeftOut, Plan, PlanConfig, plan};
 use labrys_faults::types::{Family, Fault, PointAction, Schedule, Scheduled};
 use labrys_sort::InsertAll as _;
@@ -27,10 +28,11 @@ pub fn planned(config: &TestConfig) -> Result<Plan, ConfigError> {
     Ok(plan)
 }
 
-/// Returns what a run must be prepared for: the faults of its `plan`, and examples of those that
-/// the user's programs need.
+/// Returns what a run must be prepared for: the faults of its `plan`, and examples of its lasting
+/// faults and of those that the user's programs need.
 pub(crate) fn possible_faults(config: &TestConfig, plan: &Plan) -> Result<Schedule, ConfigError> {
     let examples = config.needed_kinds()?.into_iter().flat_map(|kind| kind.examples());
+    let examples = examples.chain(config.lasting()?.into_iter().map(|it| example_of(it.harm)));
     let mut possible = plan.possible();
     possible.faults.extend(examples.map(|fault| Scheduled::at(0, 0, fault)));
     Ok(possible)
@@ -80,14 +82,30 @@ pub(crate) fn announce_for(
     config: &TestConfig,
     plan_and_trials: (&Plan, &TrialLog),
     start: Duration,
+    client_period: usize,
 ) -> Result<Observation, ConfigError> {
     let client_nodes = cluster.client_nodes().into_iter().map(|(name, _)| name).collect();
     let mut planned = intent(config, plan_and_trials, client_nodes, start)?;
+    planned.client_period = client_period as u64;
+    planned.promise = promise_of(config, &cluster.system.description);
     // Kinds that the user names are required to take effect.
     if planned.are_random && !planned.faults.is_empty() && config.require_effect.is_empty() {
         planned.default_families = default_families(config, &cluster.system.description);
     }
     Ok(Observation::Planned(planned))
+}
+
+/// Returns the system's promise to stay available, if this run could show that it is broken.
+pub(crate) fn promise_of(config: &TestConfig, description: &Description) -> Option<Promise> {
+    if config.workload == NO_WORKLOAD || config.nodes < 3 {
+        return None;
+    }
+    // Somebody else has configured an attached cluster.
+    let options = config.capabilities().starts_nodes.then_some(&config.option[..]);
+    Some(Promise {
+        deadline_ms: milliseconds(config.outage_deadline()),
+        except: description.exceptions_to_availability(options)?,
+    })
 }
 
 fn intent(
@@ -105,8 +123,8 @@ fn intent(
         client_nodes,
         faults: requested_faults(config, plan, &trials.faults())?,
         are_random: config.faults.0.is_empty() && config.points().is_empty(),
-        default_families: Vec::new(),
         trials: trials.coverage(),
+        ..Planned::default()
     })
 }
 

@@ -36,6 +36,7 @@ pub(crate) fn start_nemesis(
     user_faults: Arc<dyn UserFaults>,
 ) -> Result<Option<FaultDriver>> {
     let is_needed = !plan.possible().faults.is_empty()
+        || !config.lasting()?.is_empty()
         || config.inbound_cut != InboundCut::None
         || config.has_own_test();
     if !is_needed {

@@ -79,6 +79,11 @@ impl InterpreterConfig {
     fn takes_turns(&self) -> bool {
         self.may_take_turns && self.client_threads < self.nodes.len()
     }
+
+    /// Returns the number whose multiples can be added to a process without changing its node.
+    pub fn client_period(&self) -> usize {
+        if self.takes_turns() { self.nodes.len() } else { self.client_threads }
+    }
 }
 
 /// A turn on a node ends after this many operations, or at one without an answer. Longer turns open
@@ -187,9 +192,9 @@ impl Interpreter {
         Arc::clone(&self.counters)
     }
 
-    /// Raises the operation timeout to at least `timeout`. Only the first call has an effect.
-    pub fn raise_operation_timeout(&self, timeout: Duration) {
-        self.raised_timeout.get_or_init(|| timeout);
+    /// Returns the lower limit of the operation timeout. It can be set once, even during a `run`.
+    pub fn least_operation_timeout(&self) -> Arc<OnceLock<Duration>> {
+        Arc::clone(&self.raised_timeout)
     }
 
     /// Executes operations until `generator` is exhausted or `stop` is requested, then waits until

@@ -27,7 +27,7 @@ const SKIP_DELAY: Duration = Duration::from_millis(1);
 pub(super) struct WorkerContext {
     pub config: InterpreterConfig,
     pub components: Components,
-    /// See [`super::Interpreter::raise_operation_timeout`].
+    /// See [`super::Interpreter::least_operation_timeout`].
     pub raised_timeout: Arc<OnceLock<Duration>>,
     /// One for each node.
     pub answers: Vec<Answers>,

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context, Result};
 use labrys_checker::Checker as _;
 use labrys_checker::invariants::NO_CRASHES;
+use labrys_checker::lasting::LastingFault;
 use labrys_checker::observer::{Observation, Reach};
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::run_directory::RunDirectory;
@@ -23,12 +24,14 @@ use tokio::task::JoinHandle;
 
 use super::fail_fast::{OnlineCheckerFn, await_violation};
 use super::hosts::HostWatch;
+use super::lasting::{LastingFaults, Writes};
+use super::load::LoadWatch;
 use crate::control::{Control, ControlSocket, OwnFaults};
 use crate::deployment::Deployment;
 use crate::faults::{
     Action, FaultDriver, OutageBudget, PlannedFaults, RunningTrials, SkippedFaults, TrialLog,
-    TrialsOnCluster, announce_for, implied_faults, kept_faults, requested_faults, start_nemesis,
-    step_of,
+    TrialsOnCluster, announce_for, implied_faults, kept_faults, promise_of, requested_faults,
+    start_nemesis, step_of,
 };
 use crate::interpreter::{
     Components, EventSink, Interpreter, InterpreterConfig, NemesisDriver, NoNemesis, Stop,
@@ -80,6 +83,9 @@ pub(super) struct ActiveRun<'a> {
     trial_log: Arc<TrialLog>,
     /// The time that the cluster took to start.
     start_time: Duration,
+    /// See [`InterpreterConfig::client_period`].
+    client_period: usize,
+    prolonged: BoxGenerator,
     again: BoxGenerator,
     pub old_keys: BoxGenerator,
     final_generator: BoxGenerator,
@@ -112,7 +118,7 @@ impl<'a> ActiveRun<'a> {
         };
         let Generators {
             setup,
-            workload: Workload { generator, again, old_keys, final_generator },
+            workload: Workload { generator, prolonged, again, old_keys, final_generator },
             session,
         } = workload.start(&options, stop)?;
         let version = if config.has_machines() {
@@ -147,10 +153,14 @@ impl<'a> ActiveRun<'a> {
             None => Arc::new(NoNemesis),
         };
         let end = Stop::new();
+        let judges_outages = promise_of(config, &cluster.system.description).is_some();
+        let load =
+            (judges_outages && !config.capabilities().has_virtual_time).then(LoadWatch::start);
         let observer = tokio::spawn(observe(
             Arc::clone(cluster),
             faults.clone(),
             recorder.clone(),
+            load,
             end.clone(),
         ));
         let components = Components {
@@ -214,6 +224,8 @@ impl<'a> ActiveRun<'a> {
             skipped_faults,
             trial_log,
             start_time,
+            client_period: interpreter_config.client_period(),
+            prolonged,
             again,
             old_keys,
             final_generator,
@@ -298,7 +310,8 @@ impl<'a> ActiveRun<'a> {
     /// Records what the run is meant to test, with its trials so far.
     pub fn record_plan(&self) -> Result<()> {
         let Test { config, plan, cluster, .. } = self.test;
-        self.record(announce_for(cluster, config, (plan, &self.trial_log), self.start_time)?)
+        let plan = (plan, &*self.trial_log);
+        self.record(announce_for(cluster, config, plan, self.start_time, self.client_period)?)
     }
 
     /// Records the plan again, if trials have added to it.
@@ -414,11 +427,55 @@ impl<'a> ActiveRun<'a> {
         Ok((health, recovering.elapsed(), healed.err()))
     }
 
-    /// Undoes the faults, waits for recovery, checks liveness, and records the results. Returns
-    /// whether the system recovered, and the nemesis's error, if any.
+    /// Runs the workload while the lasting faults are held. The cluster must have recovered.
+    async fn hold_lasting_faults(&mut self, faults: &[LastingFault]) -> Result<()> {
+        let Test { cluster, stop, .. } = self.test;
+        let driver = self.faults.as_ref().context("this testbed cannot inject faults")?;
+        let mut writes = Writes::new(self.client_period, cluster.client_nodes().len());
+        let mut phase = LastingFaults {
+            test: self.test,
+            driver,
+            recorder: &self.recorder,
+            writes: writes.watcher(),
+            least_timeout: self.interpreter.least_operation_timeout(),
+        };
+        let workload = std::mem::replace(&mut self.prolonged, from_iter([]).boxed());
+        let mut workload = workload.inspect(move |event| writes.note(event));
+        // A user's workload may come to its end first.
+        let end = Stop::new();
+        let clients = async {
+            let result = self.interpreter.run(&mut workload, &end).await;
+            end.request();
+            result
+        };
+        let held = async {
+            let result = tokio::select! {
+                biased;
+                () = stop.requested() => Ok(()),
+                () = end.requested() => Ok(()),
+                result = phase.run(faults) => result,
+            };
+            end.request();
+            result
+        };
+        let (served, held) = tokio::join!(clients, held);
+        served.and(held)
+    }
+
+    /// Undoes the faults, waits for recovery, holds the lasting faults, checks liveness, and
+    /// records the results. Returns whether the system recovered, and the nemesis's error, if any.
     pub async fn recover(&mut self) -> Result<(bool, Option<anyhow::Error>)> {
         let Test { config, cluster, stop, .. } = self.test;
-        let (mut health, after, mut nemesis_error) = self.heal_and_wait().await?;
+        let (mut health, mut after, mut nemesis_error) = self.heal_and_wait().await?;
+        let lasting = config.lasting()?;
+        if !lasting.is_empty() && health.is_ok() && nemesis_error.is_none() && !stop.is_requested()
+        {
+            self.test.enter(Phase::HoldingFaults);
+            let held = self.hold_lasting_faults(&lasting).await;
+            ensure_healthy(self.session.as_ref())?;
+            (health, after, nemesis_error) = self.heal_and_wait().await?;
+            nemesis_error = held.err().or(nemesis_error);
+        }
         if config.inbound_cut != InboundCut::None
             && health.is_ok()
             && nemesis_error.is_none()
@@ -451,7 +508,7 @@ impl<'a> ActiveRun<'a> {
             return Ok(false);
         }
         let [successes_before, ..] = self.interpreter.counters().now();
-        self.interpreter.raise_operation_timeout(FINAL_READ_TIMEOUT);
+        self.interpreter.least_operation_timeout().get_or_init(|| FINAL_READ_TIMEOUT);
         self.interpreter.run(&mut self.again, self.test.stop).await?;
         let [successes, ..] = self.interpreter.counters().now();
         Ok(has_recovered || successes > successes_before || self.session.is_some())
@@ -562,7 +619,7 @@ impl<'a> ActiveRun<'a> {
 }
 
 /// Returns whether the history so far has a violation that stops the run.
-async fn has_new_violation(test: Test<'_>, recorder: &Recorder) -> Result<bool> {
+pub(super) async fn has_new_violation(test: Test<'_>, recorder: &Recorder) -> Result<bool> {
     let Some(online_checker) = test.online_checker.cloned() else { return Ok(false) };
     recorder.flush();
     Ok(tokio::task::spawn_blocking(move || online_checker(&false.into())).await?)
@@ -640,7 +697,7 @@ fn ends_of_restarts(driver: Option<FaultDriver>, nodes: Vec<String>) -> impl Fn(
 
 /// Converts the result of a wait: an unhealthy system becomes `Ok(Err(reason))`, and any other
 /// error stays an error.
-fn readiness(waited: Result<()>) -> Result<Readiness> {
+pub(super) fn readiness(waited: Result<()>) -> Result<Readiness> {
     match waited {
         // Keep only the first line of the error. The rest quotes the node's log, which the exit
         // event already contains.
@@ -655,6 +712,7 @@ async fn observe(
     cluster: Arc<Cluster>,
     faults: Option<FaultDriver>,
     sink: Arc<dyn EventSink>,
+    mut load: Option<LoadWatch>,
     end: Stop,
 ) -> Result<()> {
     let mut ticker = tokio::time::interval(OBSERVE_EVERY);
@@ -668,7 +726,8 @@ async fn observe(
             } => {}
         }
         cluster.follow_policies(faults.iter().flat_map(FaultDriver::held_down).collect()).await?;
-        for observation in cluster.observe().await? {
+        let overload = load.as_mut().and_then(LoadWatch::sample);
+        for observation in cluster.observe().await?.into_iter().chain(overload) {
             sink.record(observation.draft())?;
         }
     }

@@ -1,8 +1,8 @@
 //! `run`: executes one test, from building the testbed to the verdict.
 //!
 //! The phases are: build the testbed, start the system, run the clients and the nemesis, undo all
-//! faults, wait for recovery, check liveness, run the final phase, collect the last observations,
-//! tear down, and check the history. If a phase fails, the run ends with an error rather than a
+//! faults, wait for recovery, hold the lasting faults, check liveness, run the final phase, collect
+//! the last observations, tear down, and check the history. If a phase fails, the run ends with an error rather than a
 //! verdict. Its history is checked all the same, and a violation wins over the error. A run that
 //! stops at a violation goes straight to the teardown.
 
@@ -10,6 +10,8 @@ mod active;
 mod check;
 mod fail_fast;
 mod hosts;
+mod lasting;
+mod load;
 mod masked_events;
 mod standalone;
 
@@ -394,6 +396,7 @@ async fn record(
     if cluster.has_disk_faults() {
         warnings.extend(cluster.unprotected_data());
     }
+    active.record(Observation::TearingDown)?;
     warnings.extend(deployment.tear_down().await);
     let stopped_early = active.record_interrupt(ran_for)?;
     if let Some(error) = &nemesis_error {

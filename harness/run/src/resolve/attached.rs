@@ -16,6 +16,7 @@ pub(super) fn defaults(chosen: &TestOptions, system: &System) -> TestOptions {
         nemesis: Some(vec!["none".to_owned()]),
         faults: None,
         require_effect: None,
+        lasting_faults: None,
         inbound_cut: None,
         ..defaults
     }

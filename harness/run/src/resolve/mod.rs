@@ -128,6 +128,7 @@ fn defaults_of_test(options: &TestOptions, described: TestOptions) -> TestOption
         workload: Some(NO_WORKLOAD.to_owned()),
         nemesis: Some(vec!["none".to_owned()]),
         time_limit: Some(TIME_LIMIT),
+        lasting_faults: Some(Vec::new()),
         inbound_cut: Some(InboundCut::None),
         ..TestOptions::default()
     };

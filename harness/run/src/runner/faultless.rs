@@ -45,6 +45,7 @@ pub fn without_faults(config: &TestConfig, after: Duration) -> TestConfig {
         faults: Default::default(),
         require_effect: Vec::new(),
         outage_budget: 100,
+        lasting_faults: Vec::new(),
         inbound_cut: InboundCut::None,
         time_limit,
         ..config.clone()

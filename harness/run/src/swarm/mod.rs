@@ -10,6 +10,7 @@
 //! [`randomize`] is a pure function. Each option has its own random stream, so setting one option
 //! changes only those that depend on it.
 
+mod lasting;
 mod latency;
 mod style;
 pub mod tables;
@@ -51,6 +52,7 @@ pub const DRAWN: &[&str] = &[
     "failover-time",
     "fault-free",
     "outage-budget",
+    "lasting-faults",
     "inbound-cut",
     "option",
 ];
@@ -83,7 +85,8 @@ pub fn randomize(
     machine: Machine<'_>,
 ) -> TestOptions {
     let swarm = Swarm::new(&given, seed, description, machine).with_style();
-    swarm.with_latencies(swarm.with_load_of_handovers(given.clone().or(swarm.options())))
+    let options = swarm.with_load_of_handovers(given.clone().or(swarm.options()));
+    swarm.with_latencies(swarm.with_lasting_faults(options, seed))
 }
 
 /// Returns the value of `needs` for a run with handovers: the further kinds of faults that the

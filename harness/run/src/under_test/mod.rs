@@ -12,6 +12,7 @@ pub mod checkup;
 mod cluster;
 mod fresh_keys;
 mod image;
+mod lifetimes;
 mod node;
 mod offset;
 mod processes;

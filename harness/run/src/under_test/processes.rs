@@ -52,6 +52,8 @@ pub struct NodeProcess {
 /// The daemons of a cluster, in node order.
 pub struct Processes {
     pub nodes: Vec<NodeProcess>,
+    /// Whether they run on this machine, and so share the harness's clock.
+    pub are_local: bool,
     /// The meaning of their exit codes.
     pub exits: Exits,
     /// The meaning of the lines in their logs.
@@ -381,6 +383,7 @@ mod tests {
         let long_logs = LongLogs::searching(vec!["^panic: ".to_owned()], nodes.len());
         Processes {
             nodes,
+            are_local: true,
             exits,
             logs: LogPatterns::default(),
             memory_errors: MemoryErrors::default(),

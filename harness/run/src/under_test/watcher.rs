@@ -12,18 +12,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use labrys_catalog::clients::{NodeStatus, StatusSource};
-use labrys_checker::observer::{ExitStatus, Observation};
-use labrys_host::ProcessIdentity;
+use labrys_checker::observer::Observation;
 use labrys_sort::SharedSort as _;
 use labrys_testbed::process::lock;
 use tokio::task::{JoinError, JoinSet};
 
 use super::changes::Changes;
+use super::lifetimes::{Lifetime, lifetimes};
 use super::offset::{ClockOffset, Uptime};
-use super::processes::last_lines;
 use super::roles::{LeaderSamples, Sample};
 use super::states::{self, StateTracker, TrackedState};
-use super::{ClusterSignals, NodeExit, Processes};
+use super::{ClusterSignals, Processes};
 
 /// How often each node is polled. A shorter interval sees leaders and exits sooner, but adds load
 /// to the nodes.
@@ -87,7 +86,8 @@ struct Shared {
     seen: Mutex<Vec<Observation>>,
     roles: Mutex<LeaderSamples>,
     failure: Mutex<Option<anyhow::Error>>,
-    /// The exits already reported, as (node, PID, start time).
+    /// The starts and the exits already reported, as (node, PID, start time).
+    starts_reported: Mutex<BTreeSet<(usize, i32, u64)>>,
     exits_reported: Mutex<BTreeSet<(usize, i32, u64)>>,
 }
 
@@ -126,10 +126,16 @@ impl Shared {
         }
     }
 
-    fn record_exits(&self, node: usize, exits: Vec<(ProcessIdentity, Observation)>) {
-        let mut reported = lock(&self.exits_reported);
-        for (process, exit) in exits {
-            if reported.insert((node, process.pid, process.start_ticks)) {
+    fn record_lifetimes(&self, node: usize, lifetimes: Vec<Lifetime>) {
+        let mut exits_reported = lock(&self.exits_reported);
+        for Lifetime { process, start, exit } in lifetimes {
+            let id = (node, process.pid, process.start_ticks);
+            if lock(&self.starts_reported).insert(id) {
+                lock(&self.seen).push(start);
+            }
+            if let Some(exit) = exit
+                && exits_reported.insert(id)
+            {
                 crate::idle::end();
                 lock(&self.seen).push(exit);
             }
@@ -181,6 +187,7 @@ impl Watcher {
             seen: Mutex::default(),
             roles: Mutex::default(),
             failure: Mutex::default(),
+            starts_reported: Mutex::default(),
             exits_reported: Mutex::default(),
         });
         let mut tasks = JoinSet::new();
@@ -277,9 +284,9 @@ impl Watcher {
         lock(&self.shared.exits_reported).iter().filter(|(other, ..)| *other == node).count()
     }
 
-    /// Records exits that the caller has looked up, skipping duplicates.
-    pub(super) fn record_exits(&self, node: usize, exits: Vec<(ProcessIdentity, Observation)>) {
-        self.shared.record_exits(node, exits);
+    /// Records starts and exits that the caller has looked up, skipping duplicates.
+    pub(super) fn record_lifetimes(&self, node: usize, lifetimes: Vec<Lifetime>) {
+        self.shared.record_lifetimes(node, lifetimes);
     }
 
     pub(super) fn signals(&self) -> ClusterSignals {
@@ -365,6 +372,7 @@ impl Watch {
     async fn run(mut self, mut source: Option<Box<dyn StatusSource>>, mut changes: Changes) {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut is_running = false;
         loop {
             if source.is_some() {
                 ticks.tick().await;
@@ -392,19 +400,22 @@ impl Watch {
             let processes = Arc::clone(&self.processes);
             let node = self.node;
             // An uptime must be paired with the exits of the same moment.
-            let reads_exits = changes.take_exits() || self.clock.is_some();
+            let reads_lifetimes = changes.take_exits() || self.clock.is_some() || !is_running;
             let poll = move || {
-                let exits =
-                    if reads_exits { exits_with_log(&processes, node)? } else { Vec::new() };
+                let daemons = reads_lifetimes.then(|| lifetimes(&processes, node)).transpose()?;
                 // Read the assertions on every poll, so that a violation gets its place on the
                 // timeline.
-                Ok((exits, processes.assertions(node)?))
+                Ok((daemons, processes.assertions(node)?))
             };
             let found = run_poll(self.processes.nodes[node].host.is_supervised(), poll).await;
             match found {
-                Ok(Ok((exits, assertions))) => {
-                    self.note_clock(uptime, exits.len());
-                    self.shared.record_exits(self.node, exits);
+                Ok(Ok((daemons, assertions))) => {
+                    if let Some(daemons) = daemons {
+                        let exits = daemons.iter().filter(|daemon| daemon.exit.is_some()).count();
+                        is_running = exits < daemons.len();
+                        self.note_clock(uptime, exits);
+                        self.shared.record_lifetimes(self.node, daemons);
+                    }
                     lock(&self.shared.seen).extend(assertions);
                 }
                 Ok(Err(error)) => {
@@ -462,41 +473,6 @@ impl Watch {
             *moved = Instant::now();
         }
     }
-}
-
-/// Returns the exits of a node's daemons. An unexpected exit comes with the tail of the node's log.
-/// The log is read only if there is such an exit.
-pub(super) fn exits_with_log(
-    processes: &Processes,
-    node: usize,
-) -> Result<Vec<(ProcessIdentity, Observation)>> {
-    let exits = processes.exits(node)?;
-    let is_any_unexpected = exits.iter().any(|exit| exit.excuse.is_none());
-    let log = if is_any_unexpected { processes.log(node)? } else { Vec::new() };
-    let name = processes.nodes[node].host.name();
-    let log_file =
-        processes.nodes[node].spec.log_file.file_name().unwrap_or_default().to_string_lossy();
-    let observation = |judged: &NodeExit| {
-        let NodeExit { daemon: exit, excuse } = judged;
-        let expected = excuse.is_some();
-        let has_policy = !expected && processes.nodes[node].restart.covers(exit);
-        let seen = Observation::Exit {
-            node: name.to_owned(),
-            status: match (exit.exit_code, exit.killed_by) {
-                (Some(code), _) => ExitStatus::Code(code),
-                (None, Some(signal)) => ExitStatus::Signal(signal),
-                (None, None) => ExitStatus::Other(exit.status()),
-            },
-            expected,
-            excuse: *excuse,
-            is_restarted: has_policy && !processes.has_memory_error(node, exit)?,
-            environment: processes.environment_cause(judged).map(str::to_owned),
-            log: if expected { Vec::new() } else { last_lines(exit.own_part(&log)) },
-            log_file: (!expected).then(|| format!("nodes/{name}/{log_file}")),
-        };
-        Ok((exit.process, seen))
-    };
-    exits.iter().map(observation).collect()
 }
 
 #[cfg(test)]

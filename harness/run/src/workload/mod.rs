@@ -99,6 +99,7 @@ impl Source {
             Source::BuiltIn(entry) => plain(labrys_workloads::build(entry.name, options)?),
             Source::None => plain(Workload {
                 generator: nothing(),
+                prolonged: nothing(),
                 again: nothing(),
                 old_keys: nothing(),
                 final_generator: nothing(),

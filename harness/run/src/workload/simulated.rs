@@ -37,7 +37,7 @@ pub(crate) fn run(options: &str, system: impl FnMut(Moment, &Op) -> Reply + 'sta
         TestOptions::parse(&format!("{options}\nnemesis = ['none']"), Path::new("test.toml"))
             .unwrap();
     let config = options.resolve(Seed(1)).unwrap();
-    let Workload { generator, again, old_keys, final_generator } =
+    let Workload { generator, again, old_keys, final_generator, .. } =
         labrys_workloads::build(&config.workload, &config.workload_options()).unwrap();
     let planned = announce(&config, &Plan::default(), config.node_names(), Duration::ZERO).unwrap();
     let phases = [

@@ -272,6 +272,9 @@ const DISK: &[KindSpec] = &[
         let fault = DiskFault::SlowSyncMs(rng.random_range(5..=300));
         disk(chooser.any(rng)?, fault)
     }),
+    KindSpec::new("disk-hang", "no sync of a minority returns", |_, chooser| {
+        disk(chooser.or_minority(), DiskFault::SyncsHang)
+    }),
     KindSpec::new("disk-full", "the disks of a minority are full", |_, chooser| {
         disk(chooser.or_minority(), DiskFault::Full)
     }),

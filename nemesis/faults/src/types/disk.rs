@@ -26,6 +26,8 @@ pub enum DiskFault {
     WritesFail,
     /// All syncs fail.
     SyncsFail,
+    /// No sync returns until the fault ends.
+    SyncsHang,
     /// The next read fails.
     NextReadFails,
     /// The next write fails.
@@ -43,6 +45,11 @@ impl DiskFault {
     pub fn is_corruption(self) -> bool {
         use DiskFault::{FlipBit, StaleChunk, SwapChunks, Truncate};
         matches!(self, FlipBit | Truncate | StaleChunk | SwapChunks)
+    }
+
+    /// Returns whether operations only take longer, and none fails.
+    pub fn only_delays(self) -> bool {
+        matches!(self, DiskFault::SlowSyncMs(_) | DiskFault::SyncsHang)
     }
 
     pub(super) fn out_of_range(self) -> Option<String> {
@@ -63,6 +70,7 @@ impl fmt::Display for DiskFault {
             DiskFault::ReadsFail => "reads fail",
             DiskFault::WritesFail => "writes fail",
             DiskFault::SyncsFail => "syncs fail",
+            DiskFault::SyncsHang => "syncs hang",
             DiskFault::NextReadFails => "one read fails",
             DiskFault::NextWriteFails => "one write fails",
             DiskFault::Truncate => "one file truncated",

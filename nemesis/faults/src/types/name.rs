@@ -31,6 +31,7 @@ impl Fault<Nodes> {
             Fault::Clock { change: ClockChange::JumpBackMs(_), .. } => "clock-jump-back",
             Fault::Clock { change: ClockChange::BehindMs(_), .. } => "clock-step",
             Fault::Disk { fault: DiskFault::SlowSyncMs(_), .. } => "disk-slow",
+            Fault::Disk { fault: DiskFault::SyncsHang, .. } => "disk-hang",
             Fault::Disk { fault: DiskFault::Full, .. } => "disk-full",
             Fault::Disk { fault: DiskFault::WritesFail | DiskFault::SyncsFail, .. } => {
                 "disk-errors"

@@ -42,7 +42,7 @@ use super::sandbox::processors;
 use super::sys::{self, Breakpoints, ClockPage, Event, FileId, Registers, Tid, Until};
 use crate::control::Activity;
 use crate::control::MAX_PROGRAMS;
-use crate::device::Notice;
+use crate::device::{Notice, never_ns};
 use crate::error::Doing;
 use crate::probe::{self, Branch, Probes};
 use crate::{Config, Cost, Error, trace};
@@ -525,7 +525,20 @@ impl World {
     /// Sends a notice to the devices. Returns the first error that one of them reports.
     pub fn notify_devices(&mut self, notice: Notice) -> Result<(), Errno> {
         self.page.set_now(self.now_ns);
-        self.devices.notify(notice)
+        let mut released = Vec::new();
+        let result = self.devices.notify(notice, |device| {
+            if self.page.take_release() {
+                released.push(never_ns(device));
+            }
+        });
+        for thread in self.threads.values_mut() {
+            if let State::Held(until_ns) = &mut thread.state
+                && released.contains(until_ns)
+            {
+                *until_ns = self.now_ns;
+            }
+        }
+        result
     }
 
     /// Lets the parent of a child of vfork(2) go on.

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use futures_util::{Stream, stream};
 use nix::sys::resource::{Resource, getrlimit};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tonic::transport::server::Connected;
@@ -35,6 +35,8 @@ const MAX_CONNECTIONS: usize = 16_384;
 /// Delay after a failed `accept`. The connection stays in the backlog, so an immediate retry would
 /// spin.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(20);
+/// How long a stranger gets to read why it was refused.
+const LINGER: Duration = Duration::from_secs(1);
 
 /// Returns the connection limit for this process: three quarters of its file descriptors.
 pub fn default_limit() -> io::Result<usize> {
@@ -122,7 +124,8 @@ impl Connections {
         let keep_open = Mutex::new(Some(keep_open));
         let usage = Arc::new(Usage { class, last_used: AtomicU64::new(id), clock, keep_open });
         lock(&self.open).insert(id, Arc::clone(&usage));
-        Connection { stream, id, usage, evicted, connections: Arc::clone(self), _permit: permit }
+        let connections = Arc::clone(self);
+        Connection(Some(Admitted { stream, id, usage, evicted, connections, _permit: permit }))
     }
 
     fn evict(&self) {
@@ -193,7 +196,13 @@ impl axum::serve::Listener for Listener {
 }
 
 /// An inbound connection. After eviction all its I/O fails, which makes the server drop it.
-pub struct Connection {
+pub struct Connection(
+    /// `None` only while it is dropped.
+    Option<Admitted>,
+);
+
+/// A socket that counts against the limit.
+struct Admitted {
     stream: TcpStream,
     id: u64,
     usage: Arc<Usage>,
@@ -203,7 +212,7 @@ pub struct Connection {
     _permit: OwnedSemaphorePermit,
 }
 
-impl Connection {
+impl Admitted {
     /// Returns the socket unless the connection was evicted. Registers the task to be woken by an
     /// eviction.
     fn socket(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
@@ -215,11 +224,50 @@ impl Connection {
         }
         Ok(Pin::new(&mut self.stream))
     }
+
+    /// Discards what the other side sends until it closes, or until an eviction. Closing with
+    /// unread data would reset the connection, and a client whose write then fails never reads the
+    /// TLS alert that says why it was refused.
+    async fn linger(mut self) {
+        let mut nowhere = tokio::io::sink();
+        let drained = async {
+            self.stream.shutdown().await?;
+            tokio::io::copy(&mut self.stream, &mut nowhere).await
+        };
+        tokio::select! {
+            _ = tokio::time::timeout(LINGER, drained) => {}
+            _ = &mut self.evicted => {}
+        }
+    }
+}
+
+impl Drop for Admitted {
+    fn drop(&mut self) {
+        lock(&self.connections.open).remove(&self.id);
+    }
+}
+
+impl Connection {
+    fn admitted(&self) -> &Admitted {
+        self.0.as_ref().expect("it is not being dropped")
+    }
+
+    fn socket(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
+        self.0.as_mut().expect("it is not being dropped").socket(context)
+    }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        lock(&self.connections.open).remove(&self.id);
+        let is_refused = |admitted: &mut Admitted| {
+            admitted.usage.class.load(Ordering::Relaxed) == Class::Anonymous as u8
+                && !admitted.evicted.is_terminated()
+        };
+        if let Some(admitted) = self.0.take_if(is_refused)
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(admitted.linger());
+        }
     }
 }
 
@@ -227,7 +275,7 @@ impl Connected for Connection {
     type ConnectInfo = Arc<Usage>;
 
     fn connect_info(&self) -> Arc<Usage> {
-        Arc::clone(&self.usage)
+        Arc::clone(&self.admitted().usage)
     }
 }
 
@@ -259,7 +307,7 @@ impl AsyncWrite for Connection {
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
+        self.admitted().stream.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -282,8 +330,8 @@ mod tests {
     async fn open(listener: &Listener, class: Class) -> (u64, TcpStream) {
         let client = TcpStream::connect(listener.socket.local_addr().unwrap()).await.unwrap();
         let (mut connection, _) = listener.next().await;
-        connection.usage.record(class);
-        let id = connection.id;
+        connection.admitted().usage.record(class);
+        let id = connection.admitted().id;
         tokio::spawn(async move { connection.read_u8().await });
         (id, client)
     }

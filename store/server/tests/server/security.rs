@@ -214,13 +214,9 @@ fn client_needs_both_the_certificate_and_the_token() {
         (wrong_ca, "the CA in --tls-ca has not signed the certificate"),
     ] {
         let deadline = Instant::now() + TIMEOUT;
-        // The connection may close before `ctl` has read the TLS alert that explains the refusal,
-        // so retry. `ctl` reports only the error of its last attempt, so many short runs are more
-        // likely to show the alert than one long run.
-        for timeout_ms in
-            ["1000"].into_iter().chain(["20", "20", "50", "100", "300"].into_iter().cycle())
-        {
-            let refused = nodes.ctl(&files, timeout_ms, &["put", "stolen", "1"]);
+        // `ctl` reports the error of its last attempt, which its timeout may cut short.
+        loop {
+            let refused = nodes.ctl(&files, "1000", &["put", "stolen", "1"]);
             let text = String::from_utf8(refused.stderr).unwrap();
             assert!(!refused.status.success() && !text.contains("quick"), "{expected}: {text}");
             if text.contains(expected) {

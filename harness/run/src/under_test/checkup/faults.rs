@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use labrys_catalog::description::StaysAvailable;
 use labrys_faults::types::{Fault, PartitionShape, Target};
 use labrys_history::Value;
 use labrys_workloads::{Op, Outcome};
@@ -183,7 +184,12 @@ impl Checkup<'_> {
             victims.join(" or ")
         );
         if longest <= described * TOLERATED_FACTOR {
-            return works(format!("{found}; `failover-time` is {assumed}"));
+            let advice = if description.stays_available == StaysAvailable::default() {
+                ". If the system promises to serve without a minority, add `stays-available = true`"
+            } else {
+                ""
+            };
+            return works(format!("{found}; `failover-time` is {assumed}{advice}"));
         }
         limited(format!(
             "{found}, but `failover-time` is {assumed}, so most faults would end before a \

@@ -15,6 +15,7 @@ use labrys_testbed::process::lock;
 use tokio::task::JoinSet;
 
 use super::Cluster;
+use crate::under_test::lifetimes::lifetimes;
 use crate::under_test::states::{self, StateSignal, StateTracker};
 use crate::under_test::watcher::{self, Watcher};
 use crate::under_test::{Processes, agreement};
@@ -213,7 +214,7 @@ impl Cluster {
                 }
                 observations.extend(processes.assertions(node)?);
                 observations.extend(processes.doubt_of_log(node));
-                Ok((observations, watcher::exits_with_log(processes, node)?))
+                Ok((observations, lifetimes(processes, node)?))
             };
             Ok((0..processes.nodes.len()).map(exits_of).collect::<Vec<Result<_>>>())
         });
@@ -224,9 +225,9 @@ impl Cluster {
         found.extend(self.doubt_of_unlisted_logs());
         let mut result = self.with_watcher(Watcher::take_failure);
         for (node, of_node) in pending.await?.into_iter().enumerate() {
-            result = result.and(of_node.map(|(from_log, exits)| {
+            result = result.and(of_node.map(|(from_log, daemons)| {
                 found.extend(from_log);
-                self.with_watcher(|watcher| watcher.record_exits(node, exits));
+                self.with_watcher(|watcher| watcher.record_lifetimes(node, daemons));
             }));
         }
         found.extend(self.with_watcher(Watcher::take_seen));
@@ -409,7 +410,8 @@ impl Cluster {
             // A clock offset may recur, and a node may become the leader again.
             matches!(
                 observation,
-                Observation::Exit { .. }
+                Observation::Started { .. }
+                    | Observation::Exit { .. }
                     | Observation::Clock { .. }
                     | Observation::Primary { .. }
                     | Observation::Role { .. }

@@ -180,6 +180,7 @@ impl Cluster {
         Ok(Cluster {
             processes: Arc::new(Processes {
                 nodes: places,
+                are_local: settings.remote_programs.is_empty() && settings.running.is_none(),
                 exits,
                 logs: system.description.logs.clone(),
                 memory_errors: super::processes::MemoryErrors::default(),

@@ -29,7 +29,7 @@ use super::kinds::FaultKind;
 use super::points::{ReachedPoint, SPANNING, sort_points, start_in_list};
 use super::sequences::SequenceStep;
 use super::timing::{MINIMUM_INTERVAL_MS, SEQUENCE_FAILOVERS};
-use crate::types::{ClockChange, DiskFault, Family, Fault, PointAction, PowerLoss, Target};
+use crate::types::{ClockChange, Family, Fault, PointAction, PowerLoss, Target};
 
 /// The *unit* of a trial's times is the failover time, but a run has at least so many units.
 const MIN_UNITS_OF_RUN: u64 = 15;
@@ -160,11 +160,11 @@ pub struct Trials {
     surveyed: Option<BTreeMap<String, usize>>,
     /// The trial that comes next, out of turn.
     repetition: Option<Trial>,
-    /// Whether only the lasting kinds are left.
+    /// Whether only the permanent kinds are left.
     is_closing: bool,
     /// The kinds whose fault lasts for good. They come last, so that no later restart hides what
     /// they have done.
-    lasting: Vec<FaultKind>,
+    permanent: Vec<FaultKind>,
     /// `None` if the run has none, or no more.
     handovers: Option<Handovers>,
 }
@@ -206,7 +206,7 @@ impl Trials {
         };
         Trials {
             seed,
-            lasting: kinds.iter().filter(|kind| is_lasting(kind)).cloned().collect(),
+            permanent: kinds.iter().filter(|kind| is_permanent(kind)).cloned().collect(),
             config: PlanConfig { kinds, ..config.clone() },
             unit_ms,
             from_ms,
@@ -230,7 +230,7 @@ impl Trials {
 
     pub(super) fn retain(&mut self, is_kept: impl Fn(&FaultKind) -> bool) {
         self.config.kinds.retain(&is_kept);
-        self.lasting.retain(&is_kept);
+        self.permanent.retain(&is_kept);
         self.handovers.take_if(|_| !self.config.kinds.iter().any(FaultKind::is_handovers));
     }
 
@@ -296,7 +296,7 @@ impl Trials {
             return Some(handover);
         }
         let trial_ms = UNITS_OF_TRIAL * self.unit_ms;
-        let reserved_ms = self.lasting.len() as u64 * (trial_ms + recovery_ms);
+        let reserved_ms = self.permanent.len() as u64 * (trial_ms + recovery_ms);
         // A run of a few seconds gets one trial in any case.
         self.is_closing |= self.count > 0 && left_ms <= reserved_ms + self.unit_ms;
         let left_ms = left_ms.saturating_sub(reserved_ms).max(self.unit_ms.min(left_ms));
@@ -312,7 +312,7 @@ impl Trials {
             self.of_kind(rng, left_ms).or_else(|| self.at_point(&points, recovery_ms, left_ms))
         };
         self.count += 1;
-        trial.or_else(|| self.lasting_trial(rng, recovery_ms))
+        trial.or_else(|| self.permanent_trial(rng, recovery_ms))
     }
 
     fn handover(&mut self, rng: &mut Rng, now_ms: u64) -> Option<Trial> {
@@ -465,7 +465,7 @@ impl Trials {
     /// Returns a trial of the next kind that waits for no point.
     fn of_kind(&mut self, rng: &mut Rng, left_ms: u64) -> Option<Trial> {
         let is_plain = |kind: &&FaultKind| {
-            kind.point_action().is_none() && !is_lasting(kind) && !kind.is_handovers()
+            kind.point_action().is_none() && !is_permanent(kind) && !kind.is_handovers()
         };
         let kinds: Vec<&FaultKind> = self.kinds().iter().filter(is_plain).collect();
         if !self.has_whole_run && self.count_of_kinds >= kinds.len() {
@@ -496,8 +496,8 @@ impl Trials {
 
     /// Returns a trial whose fault follows a restart, as when NTP corrects the clock of a machine
     /// that has just booted.
-    fn lasting_trial(&mut self, rng: &mut Rng, recovery_ms: u64) -> Option<Trial> {
-        let kind = self.lasting.pop()?;
+    fn permanent_trial(&mut self, rng: &mut Rng, recovery_ms: u64) -> Option<Trial> {
+        let kind = self.permanent.pop()?;
         let offset_ms = recovery_ms + rng.random_range(self.unit_ms..=2 * self.unit_ms);
         let hits = kind.generate(rng, self.config.window(&kind, self.unit_ms));
         let hits = hits.into_iter().map(|hit| SequenceStep { offset_ms, ..hit });
@@ -507,13 +507,13 @@ impl Trials {
 }
 
 /// Returns whether a kind's fault is never undone.
-fn is_lasting(kind: &FaultKind) -> bool {
+fn is_permanent(kind: &FaultKind) -> bool {
     matches!(kind.examples()[..], [Fault::Clock { change: ClockChange::JumpBackMs(_), .. }])
 }
 
 /// Returns whether a node goes on after this fault, with damage that only a restart may show.
 fn is_damage(fault: &Fault) -> bool {
-    matches!(fault, Fault::Disk { fault, .. } if !matches!(fault, DiskFault::SlowSyncMs(_)))
+    matches!(fault, Fault::Disk { fault, .. } if !fault.only_delays())
 }
 
 #[cfg(test)]

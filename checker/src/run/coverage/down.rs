@@ -1,12 +1,12 @@
-//! Outages while no fault is active.
+//! Whether the system was down while no fault was active.
 //!
-//! An *outage* is a series of operations that all fail or time out, with no answer in between. It
+//! A *streak* is a series of operations that all fail or time out, with no answer in between. It
 //! lasts from the first invocation to the last completion, but counts only from the end of the
-//! preceding fault. Idle time and slow successes are therefore no outage, so a low rate or a busy
+//! preceding fault. Idle time and slow successes are therefore no streak, so a low rate or a busy
 //! machine does not cause one.
 //!
 //! There is one limit: in no stretch of the run may the system be down for [`FAILOVERS`] failover
-//! times longer than it is up. A single outage is the simplest such stretch.
+//! times longer than it is up. A single streak is the simplest such stretch.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ const FAILOVERS: u64 = 5;
 /// hundred milliseconds.
 const MIN_FAILOVER_MS: u64 = 1_000;
 
-/// The [weight](weight) of failures from which they show an outage of the whole system, and one of
+/// The [weight](weight) of failures from which they show a streak of the whole system, and one of
 /// a single function. A conditional write may well fail many times in a row.
 const SYSTEM_WEIGHT: u64 = 20;
 const FUNCTION_WEIGHT: u64 = 100;
@@ -35,14 +35,14 @@ const FUNCTION_WEIGHT: u64 = 100;
 struct Period {
     from_ns: u64,
     until_ns: u64,
-    /// How much longer an outage may be if it continues one that a fault caused.
+    /// How much longer a streak may be if it continues one that a fault caused.
     recovery_ns: u64,
 }
 
-struct Outage<'a, 'h> {
+struct Streak<'a, 'h> {
     from_ns: u64,
     duration_ns: u64,
-    /// [`Period::recovery_ns`] if the outage is at the start of its period, and otherwise 0.
+    /// [`Period::recovery_ns`] if the streak is at the start of its period, and otherwise 0.
     recovery_ns: u64,
     failures: &'a [&'a Operation<'h>],
 }
@@ -57,7 +57,7 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
         .collect();
     completed.sort_by_key(|operation| completed_ns(operation));
 
-    let mut of_system = outages(&completed, &periods, SYSTEM_WEIGHT);
+    let mut of_system = streaks(&completed, &periods, SYSTEM_WEIGHT);
     extend_over_recovery(&mut of_system, run);
     if let Some(gap) = too_long(None, of_system, failover_ns) {
         return vec![gap];
@@ -80,42 +80,42 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
     by_function
         .iter()
         .filter_map(|(function, operations)| {
-            too_long(Some(function), outages(operations, &periods, FUNCTION_WEIGHT), failover_ns)
+            too_long(Some(function), streaks(operations, &periods, FUNCTION_WEIGHT), failover_ns)
         })
         .collect()
 }
 
-/// Returns the first stretch of `outages` that exceeds the limit.
+/// Returns the first stretch of `streaks` that exceeds the limit.
 fn too_long(
     function: Option<&str>,
-    mut outages: Vec<Outage<'_, '_>>,
+    mut streaks: Vec<Streak<'_, '_>>,
     failover_ns: u64,
 ) -> Option<Gap> {
     // A system is entitled to one failover at any time.
-    outages.retain(|outage| outage.duration_ns >= failover_ns);
+    streaks.retain(|streak| streak.duration_ns >= failover_ns);
     let mut first = 0;
-    // By how much the system has been down longer than up since `outages[first]` began.
+    // By how much the system has been down longer than up since `streaks[first]` began.
     let mut excess_ns: u64 = 0;
     let mut up_since_ns = 0;
-    for (position, outage) in outages.iter().enumerate() {
-        excess_ns = excess_ns.saturating_sub(outage.from_ns.saturating_sub(up_since_ns));
-        if excess_ns == 0 || outage.recovery_ns > 0 {
+    for (position, streak) in streaks.iter().enumerate() {
+        excess_ns = excess_ns.saturating_sub(streak.from_ns.saturating_sub(up_since_ns));
+        if excess_ns == 0 || streak.recovery_ns > 0 {
             first = position;
             excess_ns = 0;
         }
-        excess_ns = excess_ns.saturating_add(outage.duration_ns.saturating_sub(outage.recovery_ns));
-        up_since_ns = outage.from_ns.saturating_add(outage.duration_ns);
+        excess_ns = excess_ns.saturating_add(streak.duration_ns.saturating_sub(streak.recovery_ns));
+        up_since_ns = streak.from_ns.saturating_add(streak.duration_ns);
         let limit_ns = failover_ns.saturating_mul(FAILOVERS);
         if excess_ns > limit_ns {
-            let stretch = &outages[first..=position];
-            let durations_ns = stretch.iter().map(|outage| outage.duration_ns);
+            let stretch = &streaks[first..=position];
+            let durations_ns = stretch.iter().map(|streak| streak.duration_ns);
             return Some(Gap::Down {
                 function: function.map(str::to_owned),
                 outages: stretch.len(),
                 from_ms: stretch[0].from_ns / MILLISECOND_NS,
                 duration_ms: durations_ns.fold(0, u64::saturating_add) / MILLISECOND_NS,
                 limit_ms: limit_ns.saturating_add(stretch[0].recovery_ns) / MILLISECOND_NS,
-                attempts: attempts(stretch.iter().flat_map(|outage| outage.failures).copied()),
+                attempts: attempts(stretch.iter().flat_map(|streak| streak.failures).copied()),
             });
         }
     }
@@ -167,13 +167,13 @@ fn periods(run: &Run<'_>) -> Vec<Period> {
     periods
 }
 
-/// Returns the outages among `completed`, which is sorted by completion.
-fn outages<'a, 'h>(
+/// Returns the streaks among `completed`, which is sorted by completion.
+fn streaks<'a, 'h>(
     completed: &'a [&'a Operation<'h>],
     periods: &[Period],
     least_weight: u64,
-) -> Vec<Outage<'a, 'h>> {
-    let mut outages = Vec::new();
+) -> Vec<Streak<'a, 'h>> {
+    let mut streaks = Vec::new();
     for period in periods {
         let up_to = |time_ns: u64| {
             completed.partition_point(|operation| completed_ns(operation) <= time_ns)
@@ -192,7 +192,7 @@ fn outages<'a, 'h>(
                     .map(|operation| operation.invoke_time_ns())
                     .fold(until_ns, u64::min)
                     .max(from_ns);
-                outages.push(Outage {
+                streaks.push(Streak {
                     from_ns,
                     duration_ns: until_ns - from_ns,
                     recovery_ns,
@@ -201,7 +201,7 @@ fn outages<'a, 'h>(
             }
         }
     }
-    outages
+    streaks
 }
 
 /// Returns how much a failure counts. A client can be refused many times in the time of one
@@ -211,22 +211,22 @@ fn weight(operation: &Operation<'_>) -> u64 {
     if is_slow || operation.is_unknown() { 10 } else { 1 }
 }
 
-/// Adds the wait for recovery, in which no client runs, to an outage that was under way when the
+/// Adds the wait for recovery, in which no client runs, to a streak that was under way when the
 /// main phase ended, unless a fault had caused it. `--recovery-timeout` limits that wait, as it
 /// does for a fault that lasts until the end.
-fn extend_over_recovery(outages: &mut [Outage<'_, '_>], run: &Run<'_>) {
+fn extend_over_recovery(streaks: &mut [Streak<'_, '_>], run: &Run<'_>) {
     let (Some(recovery), main_end_ns) = (run.recovery, end_ns(run.phases().0)) else { return };
-    let is_under_way = |outage: &&mut Outage<'_, '_>| {
+    let is_under_way = |streak: &&mut Streak<'_, '_>| {
         // The timeouts of one slow node always complete last, although the others answered to the
         // end.
-        let is_new = |failure: &&Operation<'_>| failure.invoke_time_ns() >= outage.from_ns;
-        outage.recovery_ns == 0
-            && outage.failures.iter().any(is_new)
-            && outage.duration_ns >= SECOND_NS
-            && outage.from_ns + outage.duration_ns == main_end_ns
+        let is_new = |failure: &&Operation<'_>| failure.invoke_time_ns() >= streak.from_ns;
+        streak.recovery_ns == 0
+            && streak.failures.iter().any(is_new)
+            && streak.duration_ns >= SECOND_NS
+            && streak.from_ns + streak.duration_ns == main_end_ns
     };
-    if let Some(outage) = outages.iter_mut().find(is_under_way) {
-        outage.duration_ns =
-            outage.duration_ns.saturating_add(recovery.waited_ms.saturating_mul(MILLISECOND_NS));
+    if let Some(streak) = streaks.iter_mut().find(is_under_way) {
+        streak.duration_ns =
+            streak.duration_ns.saturating_add(recovery.waited_ms.saturating_mul(MILLISECOND_NS));
     }
 }
