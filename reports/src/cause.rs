@@ -27,6 +27,10 @@ pub struct Cause {
     pub shown_ns: u64,
     /// The faults that began before that, in order.
     pub faults: Vec<Suspect>,
+    /// The latest fault before that which no continuation can drop: a lasting fault, or one that a
+    /// user's program has begun.
+    #[serde(default)]
+    pub fixed_fault: Option<String>,
     /// For each time, how often the violation occurs if all faults stop then.
     pub curve: Vec<(u64, Rate)>,
     /// Whether the violation is still unlikely when it becomes possible. The moment is then where
@@ -175,12 +179,17 @@ impl Cause {
                      {how} at {from}: {before} runs fail. At {to}: {after} fail."
                 )
             }
-            (None, Some((0, rate))) if rate.is_likely() => {
-                format!(
+            (None, Some((0, rate))) if rate.is_likely() => match &self.fixed_fault {
+                Some(fault) => format!(
+                    "It follows {}, and needs no scheduled fault: {rate} runs with other timing \
+                     and none of those fail too.",
+                    shortened(fault, 100)
+                ),
+                None => format!(
                     "It needs no fault, and has no decisive moment: {rate} runs with other timing \
                      and no faults fail too."
-                )
-            }
+                ),
+            },
             (None, _) => "The moment at which it became inevitable was not found. A larger \
                 --budget may help."
                 .to_owned(),

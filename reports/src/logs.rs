@@ -179,6 +179,7 @@ fn describe(event: EventRef<'_>, seen: Observation) -> Option<String> {
         | Command { .. }
         | FinalPhaseAbandoned(_)
         | NotTested(_)
+        | LastingFaultMissed { .. }
         | FaultNotInjected { .. }
         | MonotonicClocksSpared
         | NotSimulated(_)

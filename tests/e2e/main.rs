@@ -35,6 +35,7 @@ mod images;
 mod interrupt;
 mod leaders;
 mod oracles;
+mod outages;
 mod own_faults;
 mod own_tests;
 mod pipeline;

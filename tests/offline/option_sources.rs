@@ -57,6 +57,7 @@ const SAMPLES: &[(&str, [&str; 2], &str)] = &[
     ("out", ["'a'", "'b'"], ""),
     ("operation-timeout", ["'41s'", "'42s'"], ""),
     ("recovery-timeout", ["'41s'", "'42s'"], ""),
+    ("lasting-faults", ["['kill']", "['pause']"], ""),
     ("inbound-cut", ["'leader'", "'follower'"], ""),
     ("clock-by", ["'libfaketime'", "'own'"], "nemesis = ['kill']"),
     ("checks", ["'black-box'", "'all'"], ""),

@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::account::TrialCoverage;
-use super::lasting::Promise;
+use super::lasting::{LastingFault, Promise};
 use super::violation::ViolationId;
 use serde_json::{Value as Json, json};
 
@@ -167,6 +167,9 @@ pub enum Observation {
     FinalPhaseAbandoned(String),
     /// The harness has seen that a part of the test could not have failed, for this reason.
     NotTested(String),
+    /// This lasting fault and those after it have tested nothing, for this reason. `is_required`
+    /// says whether the user has chosen the faults.
+    LastingFaultMissed { fault: LastingFault, reason: String, is_required: bool },
     /// The result of a check that is possible only during the run, e.g. by an oracle of the
     /// simulator. [`RecordedCheck`](crate::invariants::RecordedCheck) puts it into the verdict.
     CheckResult {

@@ -95,7 +95,7 @@ pub(crate) async fn liveness(
             stable.as_secs_f64()
         ),
         None => format!(
-            "{} within {seconds:.0} s. See docs/faults.md#liveness",
+            "{} within {seconds:.0} s. See docs/availability.md#a-stable-leader",
             cut.describe_failure(&node)
         ),
     };

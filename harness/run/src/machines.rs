@@ -40,8 +40,10 @@ pub(crate) fn build(
     if config.capabilities().starts_nodes {
         return connect();
     }
-    let needs_agents =
-        config.has_faults()? || inventory.process.is_some() || inventory.host.is_some();
+    let needs_agents = config.has_faults()?
+        || !config.lasting_faults.is_empty()
+        || inventory.process.is_some()
+        || inventory.host.is_some();
     let machines = needs_agents.then(connect).transpose()?;
     Ok(Box::new(AttachedTestbed::new(&inventory, &directory.nodes(), machines)?))
 }

@@ -96,6 +96,8 @@ impl Options {
             // With a budget, even seeds too get overlapping faults instead of trials.
             test.outage_budget.get_or_insert(swarm::tables::OUTAGE_BUDGET);
         }
+        // This simulator has `inbound-cut` and the core in their place.
+        test.lasting_faults.get_or_insert_default();
         if test.swarm == Some(true) {
             test = swarm::randomize(
                 test,
@@ -183,6 +185,9 @@ fn check(test: &TestConfig) -> Result<(), ConfigError> {
     }
     if test.workload == NO_WORKLOAD || is_path(&test.workload) {
         return refuse("--workload", &format!("`{}`", test.workload));
+    }
+    if !test.lasting_faults.is_empty() {
+        return refuse("--lasting-faults", "lasting faults");
     }
     if is_path(&test.model) {
         return refuse("--model", "models in files");

@@ -1,6 +1,7 @@
 //! [`Health`]: which nodes were broken at each time, and by what.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use labrys_history::History;
 use labrys_history::faults::{Family, RecordedFault};
@@ -24,8 +25,19 @@ pub(super) struct Period {
     pub faults: BTreeSet<usize>,
     /// The nodes that a fault has hit or that are down. All others are connected to each other.
     pub broken: Nodes,
-    /// Whether those others are a majority of each group.
+    /// Those of them that have only lost some links, and still reach a majority of their group.
+    pub in_touch: Nodes,
+    /// The nodes that have not been started yet, or are left stopped in a cluster that is ready.
+    /// They are no members.
+    pub absent: Nodes,
+    /// Whether the healthy nodes are a majority of each group.
     pub has_majority: bool,
+}
+
+impl Period {
+    fn is_like(&self, other: &Period) -> bool {
+        self.faults == other.faults && self.broken == other.broken && self.absent == other.absent
+    }
 }
 
 /// What begins or ends at some time.
@@ -33,6 +45,7 @@ pub(super) struct Period {
 enum Cause {
     Fault(usize),
     Downtime(usize),
+    Absence(usize),
 }
 
 pub(super) struct Health {
@@ -42,43 +55,51 @@ pub(super) struct Health {
     /// When all nodes were seen to be ready.
     pub ready_ns: Vec<u64>,
     groups: Vec<Nodes>,
-    leaders: Vec<Leader>,
+    /// The leaders of each group, without those that were seen only after a newer one.
+    leaders: Vec<Vec<Leader>>,
 }
 
 impl Health {
     pub fn of(history: &History, client_nodes: &[String], end_ns: u64) -> Health {
         let group_of = groups(history);
         let mut nodes: Nodes = client_nodes.iter().chain(group_of.keys()).cloned().collect();
-        let mut started = Nodes::new();
+        let mut first_starts_ns = BTreeMap::new();
         let mut ready_ns = Vec::new();
         for (event, seen) in observations(history) {
             if let Observation::Started { node, .. } = seen {
-                started.insert(node);
+                first_starts_ns.entry(node).or_insert(event.time_ns);
             } else if seen == Observation::AllReady {
                 ready_ns.push(event.time_ns);
             }
         }
-        // A spare node that has never run is no member.
-        if !started.is_empty() {
-            nodes = started;
+        if !first_starts_ns.is_empty() {
+            nodes = first_starts_ns.keys().cloned().collect();
         }
         let mut groups: BTreeMap<_, Nodes> = BTreeMap::new();
         for node in nodes {
             groups.entry(group_of.get(&node)).or_default().insert(node);
         }
+        let groups: Vec<Nodes> = groups.into_values().collect();
+        let leaders = leaders(history);
         let mut health = Health {
             faults: applied_faults(history),
             periods: Vec::new(),
             ready_ns,
-            groups: groups.into_values().collect(),
-            leaders: leaders(history),
+            leaders: groups.iter().map(|group| succession(&leaders, group)).collect(),
+            groups,
         };
-        health.add_periods(history, end_ns);
+        health.add_periods(history, first_starts_ns, end_ns);
         health
     }
 
-    fn add_periods(&mut self, history: &History, end_ns: u64) {
+    fn add_periods(&mut self, history: &History, starts_ns: BTreeMap<String, u64>, end_ns: u64) {
         let downtimes = downtimes(history).unwrap_or_default();
+        let mut absences: Vec<_> =
+            starts_ns.into_iter().map(|(node, ns)| (node, (0, ns))).collect();
+        absences.extend(downtimes.iter().filter_map(|down| {
+            let ready_ns = self.ready_ns.iter().find(|ready_ns| **ready_ns > down.from_ns)?;
+            Some((down.node.clone(), (*ready_ns, down.until_ns.unwrap_or(u64::MAX))))
+        }));
         let mut changes: BTreeMap<u64, Vec<(Cause, bool)>> = BTreeMap::from([(0, Vec::new())]);
         let mut add = |cause, (from_ns, until_ns): (u64, u64)| {
             if from_ns < until_ns {
@@ -93,27 +114,59 @@ impl Health {
         for (position, down) in downtimes.iter().enumerate() {
             add(Cause::Downtime(position), (down.from_ns, down.until_ns.unwrap_or(u64::MAX)));
         }
+        for (position, (_, span)) in absences.iter().enumerate() {
+            add(Cause::Absence(position), *span);
+        }
         let mut active = BTreeSet::new();
         for (from_ns, changes) in changes.into_iter().filter(|(time_ns, _)| *time_ns <= end_ns) {
             for (cause, begins) in changes {
                 let _ = if begins { active.insert(cause) } else { active.remove(&cause) };
             }
             let mut faults = BTreeSet::new();
-            let mut down = Nodes::new();
+            let (mut down, mut absent) = (Nodes::new(), Nodes::new());
             for cause in &active {
                 let _ = match *cause {
                     Cause::Fault(position) => faults.insert(position),
                     Cause::Downtime(position) => down.insert(downtimes[position].node.clone()),
+                    Cause::Absence(position) => absent.insert(absences[position].0.clone()),
                 };
             }
-            let broken = self.broken_by(faults.iter().map(|at| &self.faults[*at]), down);
+            let period = self.period(from_ns..end_ns, faults, &down - &absent, absent);
             match self.periods.last_mut() {
-                Some(last) if last.faults == faults && last.broken == broken => continue,
+                Some(last) if last.is_like(&period) => continue,
                 Some(last) => last.until_ns = from_ns,
                 None => {}
             }
-            let has_majority = self.has_majority_without(&broken);
-            self.periods.push(Period { from_ns, until_ns: end_ns, faults, broken, has_majority });
+            self.periods.push(period);
+        }
+    }
+
+    fn period(
+        &self,
+        span_ns: Range<u64>,
+        faults: BTreeSet<usize>,
+        down: Nodes,
+        absent: Nodes,
+    ) -> Period {
+        let active = || faults.iter().map(|position| &self.faults[*position]);
+        let hit = self.broken_by(active().filter(|it| it.family != Family::Partition), down);
+        let broken = self.broken_by(active(), hit.clone());
+        let is_in_touch = |node: &&String| {
+            let is_cut = |peer: &&String| {
+                active().any(|fault| fault.drops(node, peer) || fault.drops(peer, node))
+            };
+            let peers = self.group_of(node).into_iter().flatten();
+            let lost: Nodes = peers.filter(is_cut).chain(&hit).cloned().collect();
+            self.has_majority_without(&lost, &absent)
+        };
+        Period {
+            from_ns: span_ns.start,
+            until_ns: span_ns.end,
+            in_touch: broken.difference(&hit).filter(is_in_touch).cloned().collect(),
+            has_majority: self.has_majority_without(&broken, &absent),
+            faults,
+            broken,
+            absent,
         }
     }
 
@@ -151,17 +204,24 @@ impl Health {
         self.groups.iter().find(|group| group.contains(node))
     }
 
-    pub fn has_majority_without(&self, broken: &Nodes) -> bool {
-        let has_majority = |group: &Nodes| 2 * group.difference(broken).count() > group.len();
+    pub fn has_majority_without(&self, broken: &Nodes, absent: &Nodes) -> bool {
+        let has_majority = |group: &Nodes| {
+            let members = group - absent;
+            2 * members.difference(broken).count() > members.len()
+        };
         !self.groups.is_empty() && self.groups.iter().all(has_majority)
     }
 
-    /// Returns whether a node is in a broken minority. Without a healthy majority, the failures of
-    /// all nodes belong to the outage.
-    pub fn is_broken(&self, node: &str, time_ns: u64) -> bool {
+    /// Returns whether a node is in a broken minority, so that an operation through it says nothing
+    /// about the others. Without a healthy majority, the failures of all nodes belong to the outage.
+    ///
+    /// Either end of a cut link may be the one that goes on leading, so what it serves does count.
+    pub fn is_broken(&self, node: &str, time_ns: u64, is_served: bool) -> bool {
         let begun = self.periods.partition_point(|period| period.from_ns <= time_ns);
-        let period = self.periods[..begun].last();
-        period.is_some_and(|period| period.has_majority && period.broken.contains(node))
+        let Some(period) = self.periods[..begun].last() else { return false };
+        period.has_majority
+            && period.broken.contains(node)
+            && !(is_served && period.in_touch.contains(node))
     }
 
     /// Returns the nodes that may still lack their data or their membership at this time.
@@ -231,16 +291,25 @@ impl Health {
         } else {
             self.nodes_of(fault)
         };
-        let is_known = |leader: &&Leader| {
+        let is_known = |leader: &Leader| {
             let lag_ns = if leader.term.is_none() { SAMPLING_LAG_NS } else { 0 };
             leader.time_ns <= fault.began_ns.saturating_add(lag_ns)
         };
-        let leader_of = |group: &Nodes| {
-            let known = self.leaders.iter().take_while(is_known);
-            known.filter(|leader| group.contains(&leader.node)).max_by_key(|leader| leader.term)
-        };
-        let groups = self.groups.iter().filter(|group| !group.is_disjoint(&nodes));
-        let hits = groups.filter_map(leader_of).map(|leader| nodes.contains(&leader.node));
+        let hits = self.groups.iter().zip(&self.leaders).filter_map(|(group, leaders)| {
+            let leader = leaders[..leaders.partition_point(is_known)].last()?;
+            (!group.is_disjoint(&nodes)).then(|| nodes.contains(&leader.node))
+        });
         hits.max().map(|is_hit| if is_hit { Victim::Leader } else { Victim::Follower })
     }
+}
+
+/// Returns the leaders of a group that were the newest one when they were seen.
+fn succession(leaders: &[Leader], group: &Nodes) -> Vec<Leader> {
+    let mut found: Vec<Leader> = Vec::new();
+    for leader in leaders.iter().filter(|leader| group.contains(&leader.node)) {
+        if found.last().is_none_or(|last| last.term <= leader.term) {
+            found.push(leader.clone());
+        }
+    }
+    found
 }

@@ -4,8 +4,8 @@
 //! An *outage* is a period in which clients of the healthy nodes try to write, and none is served.
 //! That is what a user would feel:
 //!
-//! - Only [writes](is_write) count, because a cache can answer a read. In a history without any,
-//!   all operations count.
+//! - Only [writes](is_write) count, because a cache can answer a read. If the second half of a
+//!   history has none, all operations count: a user's workload may have other names for them.
 //! - While a minority is broken (`health`), an operation does not count if its client belongs to a
 //!   broken node and was last sent to one.
 //! - An outage begins with an attempt, and an attempt that a later one has overtaken is only stuck
@@ -56,7 +56,12 @@ impl Service {
         let last_ns = history.events().last().map_or(0, |event| event.time_ns);
         let health = Health::of(history, &planned.client_nodes, last_ns);
         let is_write = |operation: &&Operation<'_>| is_write(operation.f(), operation.value());
-        let has_writes = operations.iter().any(|operation| is_write(&operation));
+        let began_ns = operations.first().map_or(0, |operation| span(operation).0);
+        let until_ns = stops_ns.unwrap_or(last_ns);
+        let has_writes =
+            operations.iter().filter(is_write).map(span).any(|(from_ns, to_ns)| {
+                from_ns <= until_ns && to_ns >= began_ns.midpoint(until_ns)
+            });
         let counted = operations.iter().filter(|operation| !has_writes || is_write(operation));
         let counted = counted.filter(|operation| !is_on_broken_nodes(operation, &planned, &health));
         let mut attempts: Vec<Attempt> = counted.map(attempt).collect();
@@ -108,6 +113,11 @@ pub(crate) fn promise_of(history: &History) -> Option<Promise> {
     plan_of(history)?.promise
 }
 
+fn is_served(operation: &Operation<'_>) -> bool {
+    let completion = operation.completion();
+    completion.time_ns().is_some() && is_answer(completion.kind(), operation.error())
+}
+
 fn attempt(operation: &Operation<'_>) -> Attempt {
     let (invoked_ns, completed_ns) = span(operation);
     let completion = operation.completion();
@@ -115,8 +125,7 @@ fn attempt(operation: &Operation<'_>) -> Attempt {
         index: operation.invoke_index(),
         invoked_ns,
         completed_ns: completed_ns.max(invoked_ns),
-        is_served: completion.time_ns().is_some()
-            && is_answer(completion.kind(), operation.error()),
+        is_served: is_served(operation),
         is_refused: matches!(completion, Completion::Fail { .. }),
     }
 }
@@ -125,8 +134,10 @@ fn attempt(operation: &Operation<'_>) -> Attempt {
 /// counts even if that sends it on to a broken leader.
 fn is_on_broken_nodes(operation: &Operation<'_>, planned: &Planned, health: &Health) -> bool {
     let (invoked_ns, completed_ns) = span(operation);
-    let is_broken =
-        |node: &str| health.is_broken(node, invoked_ns) || health.is_broken(node, completed_ns);
+    let is_broken = |node: &str| {
+        let times_ns = [invoked_ns, completed_ns];
+        times_ns.into_iter().any(|time_ns| health.is_broken(node, time_ns, is_served(operation)))
+    };
     let home = operation.process().number().and_then(|process| planned.node_of(process));
     if home.is_some_and(|node| !is_broken(node)) {
         return false;

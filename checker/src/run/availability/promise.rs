@@ -55,7 +55,7 @@ impl Service {
     /// Returns the kind of a period's last fault, if the promise holds in that period.
     fn covered_fault(&self, period: &Period, promise: &Promise) -> Option<LastingFault> {
         let unreliable = &period.broken | &self.health.damaged(period.from_ns);
-        if !self.health.has_majority_without(&unreliable) {
+        if !self.health.has_majority_without(&unreliable, &period.absent) {
             return None;
         }
         let mut last = None;

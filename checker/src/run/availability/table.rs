@@ -47,7 +47,7 @@ impl Service {
             {
                 let time_ns = outage.within(stretch[0].from_ns, alone_until_ns).duration_ns();
                 rows.push(OutageRow {
-                    fault: self.kind_of(fault),
+                    fault: self.kind_of(fault, &stretch[0]),
                     times_ms: vec![time_ns / MILLISECOND_NS],
                     never_served: is_never_served.into(),
                     ..OutageRow::default()
@@ -71,9 +71,9 @@ impl Service {
     }
 
     /// Returns the name of a fault's row, such as `deaf:leader` or `kill:majority`.
-    fn kind_of(&self, fault: &RecordedFault) -> String {
+    fn kind_of(&self, fault: &RecordedFault, period: &Period) -> String {
         let health = &self.health;
-        if !health.has_majority_without(&health.nodes_of(fault)) {
+        if !health.has_majority_without(&health.nodes_of(fault), &period.absent) {
             return format!("{}:majority", fault.name);
         }
         match (health.lasting_kind(fault), health.victim_of(fault, None)) {

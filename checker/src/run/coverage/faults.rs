@@ -57,8 +57,16 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
         let Observation::ImpliedFaults(implied) = seen else { return None };
         gap_of_implied(run, implied, &applied)
     });
+    let of_lasting = run.observations.iter().filter_map(|seen| {
+        let Observation::LastingFaultMissed { fault, reason, is_required } = seen else {
+            return None;
+        };
+        let why = Missed::NotPlanned { reason: reason.clone() };
+        let name = format!("the lasting fault `{fault}`");
+        Some(Gap::Fault { name, is_required: *is_required, why })
+    });
     let of_run = none_during_operations(run).into_iter().chain(families_not_tried(run));
-    of_requested.chain(of_implied).chain(of_run).collect()
+    of_requested.chain(of_implied).chain(of_lasting).chain(of_run).collect()
 }
 
 fn gap_of_implied(

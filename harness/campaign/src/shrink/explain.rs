@@ -58,10 +58,10 @@ impl Shrinker<'_> {
             }
         };
         let (mut cause, ids) = suspects(&violation.id, &run)?;
-        log(if ids.is_empty() {
-            "Faults\n  No fault came before the violation."
-        } else {
-            "Faults, the latest first"
+        log(match (ids.is_empty(), &cause.fixed_fault) {
+            (true, None) => "Faults\n  No fault came before the violation.",
+            (true, Some(_)) => "Faults\n  No scheduled fault came before the violation.",
+            (false, _) => "Faults, the latest first",
         });
         let all = schedule(&run)?;
         let pins: Vec<_> = all
@@ -161,21 +161,22 @@ fn suspects(id: &ViolationId, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<
         violation.context("the run does not replay: the violation did not reproduce")?;
     let end_ns = history.events().last().map_or(0, |event| event.time_ns);
     let shown_ns = detected_ns(&violation, &history, &verdict).unwrap_or(end_ns);
-    let suspect = |applied: labrys_history::faults::RecordedFault| {
-        let fault = schedule
-            .iter()
-            .find(|fault| Some(fault.id) == applied.id && applied.began_ns <= shown_ns)?;
-        // A continuation cannot drop what a user's program begins.
-        fault.planned.as_ref()?;
-        let from_ns = applied.began_ns;
-        let to_ns = applied.undo_ns.unwrap_or(end_ns);
-        Some((
-            Suspect { what: fault.resolved.to_string(), from_ns, to_ns, ..Suspect::default() },
-            fault.id,
-        ))
-    };
-    let (faults, ids) = applied_faults(&history).into_iter().filter_map(suspect).unzip();
-    Ok((Cause { violation: violation.message, shown_ns, faults, ..Cause::default() }, ids))
+    let mut cause = Cause { violation: violation.message, shown_ns, ..Cause::default() };
+    let mut ids = Vec::new();
+    for applied in applied_faults(&history).into_iter().filter(|it| it.began_ns <= shown_ns) {
+        let Some(fault) = schedule.iter().find(|fault| Some(fault.id) == applied.id) else {
+            continue;
+        };
+        let what = fault.resolved.to_string();
+        if fault.planned.is_none() {
+            cause.fixed_fault = Some(what);
+            continue;
+        }
+        let (from_ns, to_ns) = (applied.began_ns, applied.undo_ns.unwrap_or(end_ns));
+        cause.faults.push(Suspect { what, from_ns, to_ns, ..Suspect::default() });
+        ids.push(fault.id);
+    }
+    Ok((cause, ids))
 }
 
 /// Moves a run of `config` to `kept`, where it replaces an earlier run that was explained, but

@@ -131,6 +131,12 @@ impl TestConfig {
         Ok(!self.faults.0.is_empty() || !self.fault_kinds()?.is_empty())
     }
 
+    /// Returns whether the run has faults that the user has not chosen.
+    #[must_use]
+    pub fn has_default_faults(&self) -> bool {
+        self.require_effect.is_empty() && self.faults.0.is_empty() && self.has_scheduled_faults()
+    }
+
     /// Returns the distinct fault kinds to plan, with `all` expanded to the families that the
     /// testbed supports.
     pub fn fault_kinds(&self) -> Result<Vec<FaultKind>, ConfigError> {

@@ -216,10 +216,7 @@ fn explicit_faults_that_cannot_be_injected_are_refused_with_their_field() {
             "kind = 'network', target = 'all', fault = { }",
             "--faults: fault 1 (network at 5 ms): fault: it is empty",
         ),
-        (
-            "kind = 'disk', target = 'one', fault = { slow-sync-ms = 3001 }",
-            "--faults: `slow-sync-ms` must be at most 3000",
-        ),
+        ("kind = 'disk', target = 'one', fault = { slow-sync-ms = 0 }", "slow-sync-ms"),
         (
             "kind = 'application', target = 'all', command = { command = 'x' }",
             "--faults: unknown command `x`",

@@ -67,9 +67,7 @@ pub(crate) fn implied_faults(
     if config.require_effect.iter().any(|name| name == "none") {
         return Vec::new();
     }
-    let is_default_run = config.require_effect.is_empty()
-        && config.faults.0.is_empty()
-        && config.has_scheduled_faults();
+    let is_default_run = config.has_default_faults();
     // `all` also has the families of which the system promises nothing.
     let has_all = config.nemesis.iter().any(|entry| name_of(entry) == "all");
     let is_required = |id| requested.iter().any(|it| it.is_required && it.ids.contains(&id));

@@ -41,7 +41,7 @@ mod worker;
 mod tests;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -130,7 +130,7 @@ pub struct Interpreter {
     /// The number of operations in the present turn of each client thread, if they take turns.
     turns: Option<Vec<u32>>,
     counters: Arc<Counters>,
-    raised_timeout: Arc<OnceLock<Duration>>,
+    raised_timeout: Arc<Mutex<Duration>>,
     clients: Vec<WorkerHandle>,
     nemesis: Vec<WorkerHandle>,
     reports: mpsc::UnboundedReceiver<Report>,
@@ -192,8 +192,8 @@ impl Interpreter {
         Arc::clone(&self.counters)
     }
 
-    /// Returns the lower limit of the operation timeout. It can be set once, even during a `run`.
-    pub fn least_operation_timeout(&self) -> Arc<OnceLock<Duration>> {
+    /// Returns the lower limit of the operation timeout. It can be changed during a `run`.
+    pub fn least_operation_timeout(&self) -> Arc<Mutex<Duration>> {
         Arc::clone(&self.raised_timeout)
     }
 

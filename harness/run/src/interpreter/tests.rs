@@ -451,7 +451,7 @@ async fn raising_the_timeout_affects_later_operations_and_never_lowers_it() {
         let mut interpreter =
             fixture.interpreter(Arc::new(MemorySink::new(Arc::clone(&clock))), clock);
         interpreter.run(&mut reads(1), &fixture.stop).await.expect("the run ends");
-        interpreter.least_operation_timeout().get_or_init(|| Duration::from_secs(raised_s));
+        *interpreter.least_operation_timeout().lock().unwrap() = Duration::from_secs(raised_s);
         interpreter.run(&mut reads(2), &fixture.stop).await.expect("the run ends");
         interpreter.counters().now()
     };

@@ -1,10 +1,11 @@
 //! [`Worker`]: the task of one client thread.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use labrys_history::{Event, EventKind, Process, Text, Value};
+use labrys_testbed::process::lock;
 use labrys_workloads::generator::{Invocation, Thread};
 use labrys_workloads::{Client, Op, Outcome};
 use tokio::sync::mpsc;
@@ -28,7 +29,7 @@ pub(super) struct WorkerContext {
     pub config: InterpreterConfig,
     pub components: Components,
     /// See [`super::Interpreter::least_operation_timeout`].
-    pub raised_timeout: Arc<OnceLock<Duration>>,
+    pub raised_timeout: Arc<Mutex<Duration>>,
     /// One for each node.
     pub answers: Vec<Answers>,
 }
@@ -130,8 +131,7 @@ impl Worker {
     }
 
     fn timeout(&self) -> Duration {
-        let raised = self.context.raised_timeout.get().copied().unwrap_or_default();
-        self.context.config.operation_timeout.max(raised)
+        self.context.config.operation_timeout.max(*lock(&self.context.raised_timeout))
     }
 
     /// Returns the name of the node that the last operation was sent to, or `None` if the client

@@ -17,6 +17,7 @@ use labrys_faults::types::{Fault, Schedule, Target};
 use labrys_history::{Event, MonotonicClock, Recorder};
 use labrys_programs::Session;
 use labrys_simulator::control::{self, Request};
+use labrys_testbed::process::lock;
 use labrys_workloads::generator::{BoxGenerator, GeneratorExt, any, from_iter};
 use labrys_workloads::{Workload, WorkloadOptions};
 use tokio::sync::watch;
@@ -427,34 +428,30 @@ impl<'a> ActiveRun<'a> {
         Ok((health, recovering.elapsed(), healed.err()))
     }
 
-    /// Runs the workload while the lasting faults are held. The cluster must have recovered.
-    async fn hold_lasting_faults(&mut self, faults: &[LastingFault]) -> Result<()> {
-        let Test { cluster, stop, .. } = self.test;
+    /// Runs the workload while the lasting faults are held. The cluster must have recovered. Returns
+    /// whether it has also recovered from each of them.
+    async fn hold_lasting_faults(&mut self, faults: &[LastingFault]) -> Result<Readiness> {
         let driver = self.faults.as_ref().context("this testbed cannot inject faults")?;
-        let mut writes = Writes::new(self.client_period, cluster.client_nodes().len());
+        let mut writes = Writes::new(self.client_period, self.test.cluster.client_nodes().len());
+        // A user's workload may come to its end first.
+        let end = Stop::new();
         let mut phase = LastingFaults {
             test: self.test,
             driver,
             recorder: &self.recorder,
             writes: writes.watcher(),
             least_timeout: self.interpreter.least_operation_timeout(),
+            workload_end: &end,
         };
         let workload = std::mem::replace(&mut self.prolonged, from_iter([]).boxed());
         let mut workload = workload.inspect(move |event| writes.note(event));
-        // A user's workload may come to its end first.
-        let end = Stop::new();
         let clients = async {
             let result = self.interpreter.run(&mut workload, &end).await;
             end.request();
             result
         };
         let held = async {
-            let result = tokio::select! {
-                biased;
-                () = stop.requested() => Ok(()),
-                () = end.requested() => Ok(()),
-                result = phase.run(faults) => result,
-            };
+            let result = phase.run(faults).await;
             end.request();
             result
         };
@@ -473,8 +470,12 @@ impl<'a> ActiveRun<'a> {
             self.test.enter(Phase::HoldingFaults);
             let held = self.hold_lasting_faults(&lasting).await;
             ensure_healthy(self.session.as_ref())?;
-            (health, after, nemesis_error) = self.heal_and_wait().await?;
-            nemesis_error = held.err().or(nemesis_error);
+            if let Ok(Err(reason)) = held {
+                (health, after) = (Err(reason), config.recovery_timeout());
+            } else {
+                (health, after, nemesis_error) = self.heal_and_wait().await?;
+                nemesis_error = held.err().or(nemesis_error);
+            }
         }
         if config.inbound_cut != InboundCut::None
             && health.is_ok()
@@ -508,7 +509,7 @@ impl<'a> ActiveRun<'a> {
             return Ok(false);
         }
         let [successes_before, ..] = self.interpreter.counters().now();
-        self.interpreter.least_operation_timeout().get_or_init(|| FINAL_READ_TIMEOUT);
+        *lock(&self.interpreter.least_operation_timeout()) = FINAL_READ_TIMEOUT;
         self.interpreter.run(&mut self.again, self.test.stop).await?;
         let [successes, ..] = self.interpreter.counters().now();
         Ok(has_recovered || successes > successes_before || self.session.is_some())

@@ -1,22 +1,24 @@
 //! The lasting faults of a run. Each breaks one node of a recovered cluster, and is held until the
 //! clients of the other nodes are served again. The checker judges the outages from the history.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use labrys_checker::lasting::{LastingFault, Victim};
+use labrys_checker::lasting::{Harm, LastingFault, Victim};
 use labrys_checker::observer::Observation;
 use labrys_config::fault_of;
 use labrys_history::{Event, Recorder, is_answer, is_write};
+use labrys_testbed::process::lock;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use tokio::sync::watch;
-use tokio::task::block_in_place;
+use tokio::task::{block_in_place, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use super::active::{Test, has_new_violation, readiness};
 use crate::faults::FaultDriver;
-use crate::under_test::wait_until_recovered;
+use crate::interpreter::Stop;
+use crate::under_test::{Readiness, wait_until_recovered};
 
 /// A fault is held for at least so many failover times. A broken follower does its harm only when
 /// its election timeout expires, which may be randomized up to twice that time.
@@ -99,36 +101,68 @@ pub(super) struct LastingFaults<'a> {
     pub driver: &'a FaultDriver,
     pub recorder: &'a Recorder,
     pub writes: WriteWatcher,
-    pub least_timeout: Arc<OnceLock<Duration>>,
+    pub least_timeout: Arc<Mutex<Duration>>,
+    pub workload_end: &'a Stop,
 }
 
+/// What has happened under a fault.
+enum Held {
+    Served,
+    /// Writes have failed until the deadline.
+    Out,
+    /// The fault has tested nothing, for this reason.
+    InVain(&'static str),
+}
+
+const WORKLOAD_HAS_ENDED: &str = "the workload had ended";
+
 impl LastingFaults<'_> {
-    /// Holds each fault in turn, on a cluster that has recovered. Ends early after a new violation,
-    /// or if the system does not work between two faults. The final phases then show why.
-    pub async fn run(&mut self, faults: &[LastingFault]) -> Result<()> {
-        let Test { config, cluster, .. } = self.test;
-        self.recorder.record(Observation::AllReady.draft())?;
-        let mut works = self.writes.is_served_within(config.recovery_timeout()).await;
-        for (position, fault) in faults.iter().enumerate() {
-            if !works {
-                break;
-            }
-            let (victim, peers) = self.choose_nodes(*fault, position).await?;
-            let (id, ..) =
-                block_in_place(|| self.driver.begin(&fault_of(fault.harm, &victim, &peers), None))?;
-            self.driver.require(id);
-            let was_served = self.hold(&victim).await;
-            block_in_place(|| self.driver.end(id))?;
-            if readiness(wait_until_recovered(cluster, config.recovery_timeout()).await)?.is_err() {
-                break;
-            }
+    /// Holds each fault in turn, on a cluster that has recovered, and returns whether it has always
+    /// recovered again. Ends early after a new violation.
+    pub async fn run(&mut self, faults: &[LastingFault]) -> Result<Readiness> {
+        let Test { config, cluster, stop, .. } = self.test;
+        let mut was_out = false;
+        for (position, fault) in faults.iter().copied().enumerate() {
             self.recorder.record(Observation::AllReady.draft())?;
-            works = self.writes.is_served_within(config.recovery_timeout()).await;
-            if !was_served && has_new_violation(self.test, self.recorder).await? {
+            let works = self.writes.is_served_within(config.recovery_timeout());
+            let works = unless_ended([stop, self.workload_end], works).await;
+            if was_out && has_new_violation(self.test, self.recorder).await? {
                 break;
+            }
+            let held = match works {
+                Some(true) => self.inject(fault, position).await?,
+                Some(false) => Held::InVain("no write was served even without it"),
+                None => Held::InVain(WORKLOAD_HAS_ENDED),
+            };
+            if let (Held::InVain(reason), false) = (&held, stop.is_requested()) {
+                let (reason, is_required) = ((*reason).to_owned(), !config.has_default_faults());
+                let missed = Observation::LastingFaultMissed { fault, reason, is_required };
+                self.recorder.record(missed.draft())?;
+                break;
+            }
+            was_out = matches!(held, Held::Out);
+            let recovered = wait_until_recovered(cluster, config.recovery_timeout());
+            let recovered = readiness(stop.unless_requested(recovered).await.map(drop))?;
+            if recovered.is_err() || stop.is_requested() {
+                return Ok(recovered);
             }
         }
-        Ok(())
+        Ok(Ok(()))
+    }
+
+    /// Begins a fault, holds it, and ends it. The clients go on meanwhile.
+    async fn inject(&mut self, fault: LastingFault, position: usize) -> Result<Held> {
+        let (victim, peers) = self.choose_nodes(fault, position).await?;
+        let (driver, injected) = (self.driver.clone(), fault_of(fault.harm, &victim, &peers));
+        let (id, ..) = spawn_blocking(move || driver.begin(&injected, None)).await??;
+        self.driver.require(id);
+        // The victim of a partial cut still reaches a majority, and may go on leading.
+        let broken = (fault.harm != Harm::PartialCut).then_some(victim.as_str());
+        let held = unless_ended([self.test.stop, self.workload_end], self.hold(broken)).await;
+        *lock(&self.least_timeout) = Duration::ZERO;
+        let driver = self.driver.clone();
+        spawn_blocking(move || driver.end(id)).await??;
+        Ok(held.unwrap_or(Held::InVain(WORKLOAD_HAS_ENDED)))
     }
 
     /// Returns the node to break, and the others of its group. If no leader is known, any will do.
@@ -161,27 +195,37 @@ impl LastingFaults<'_> {
         Ok((nodes.remove(0), nodes))
     }
 
-    /// Waits until a write is served, and returns whether that happened before the deadline.
-    async fn hold(&mut self, victim: &str) -> bool {
+    /// Waits until a write is served whose client does not belong to the `broken` node, or until the
+    /// deadline.
+    async fn hold(&mut self, broken: Option<&str>) -> Held {
         let Test { config, cluster, .. } = self.test;
         let deadline = config.outage_deadline();
-        let broken = cluster.client_nodes().iter().position(|(name, _)| name == victim);
-        let (writes, least_timeout) = (&mut self.writes, &self.least_timeout);
-        let served = async {
-            sleep(config.failover_time.saturating_mul(MIN_FAILOVERS)).await;
-            let mut first_failure = None;
-            while !writes.next(broken).await {
-                let failing = first_failure.get_or_insert_with(Instant::now).elapsed();
-                if failing > deadline {
-                    return false;
-                }
-                if failing > deadline / 2 {
-                    least_timeout.get_or_init(|| deadline / DEADLINE_PER_TIMEOUT);
-                }
+        let broken = cluster.client_nodes().iter().position(|(name, _)| Some(&**name) == broken);
+        sleep(config.failover_time.saturating_mul(MIN_FAILOVERS)).await;
+        let mut first_failure = None;
+        loop {
+            match timeout(deadline, self.writes.next(broken)).await {
+                Ok(true) => return Held::Served,
+                Ok(false) => {}
+                Err(_) => return Held::InVain("no client of the other nodes completed a write"),
             }
-            true
-        };
-        // No client of the other nodes may be writing at all.
-        timeout(deadline.saturating_mul(2), served).await.unwrap_or(false)
+            let failing = first_failure.get_or_insert_with(Instant::now).elapsed();
+            if failing > deadline {
+                return Held::Out;
+            }
+            if failing > deadline / 2 {
+                *lock(&self.least_timeout) = deadline / DEADLINE_PER_TIMEOUT;
+            }
+        }
+    }
+}
+
+/// Returns the result of `work`, or `None` if one of `ends` comes first.
+async fn unless_ended<T>(ends: [&Stop; 2], work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        () = ends[0].requested() => None,
+        () = ends[1].requested() => None,
+        result = work => Some(result),
     }
 }

@@ -85,7 +85,7 @@ pub fn randomize(
     machine: Machine<'_>,
 ) -> TestOptions {
     let swarm = Swarm::new(&given, seed, description, machine).with_style();
-    let options = swarm.with_load_of_handovers(given.clone().or(swarm.options()));
+    let options = swarm.with_light_load(given.clone().or(swarm.options()));
     swarm.with_latencies(swarm.with_lasting_faults(options, seed))
 }
 
@@ -346,7 +346,8 @@ impl<'a> Swarm<'a> {
         let for_each_node =
             |threads: usize| serving.saturating_mul(threads).max(tables::MIN_THREADS_PER_KEY);
         let least = self.least_threads(nodes);
-        let (drawn, keys) = if self.has_handovers {
+        // Further clients find races, but nothing that one fault at a time is meant to find.
+        let (drawn, keys) = if self.has_one_fault_at_a_time() {
             (least, 1)
         } else {
             let threads = self.pick("threads-per-key", tables::THREADS_PER_KEY_AND_NODE);

@@ -89,14 +89,14 @@ impl Swarm<'_> {
         !self.has_handovers && self.turn.is_multiple_of(2) && self.may_hand_over()
     }
 
-    /// Lowers the load that the description has set for its other runs.
-    pub(super) fn with_load_of_handovers(&self, mut options: TestOptions) -> TestOptions {
+    /// Lowers the load that the description has set for its runs of overlapping faults.
+    pub(super) fn with_light_load(&self, mut options: TestOptions) -> TestOptions {
         let described = &self.description.defaults;
         if self.has_handovers && options.rate == described.rate {
             options.rate = options.rate.filter(|rate| *rate > 0.0 && *rate < tables::SLOW_RATE);
             options.rate.get_or_insert(tables::SLOW_RATE);
         }
-        if self.has_handovers && options.concurrency == described.concurrency {
+        if self.has_one_fault_at_a_time() && options.concurrency == described.concurrency {
             let nodes = options.nodes.expect("it has been drawn");
             let least = self.least_threads(nodes) * options.key_count.expect("it has been drawn");
             let threads =

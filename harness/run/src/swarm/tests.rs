@@ -589,3 +589,24 @@ fn handovers_respect_what_an_option_rules_out_and_lower_the_load_of_a_descriptio
         assert_ne!(run("option = ['sync=volatile']", seed).nemesis, options.nemesis);
     }
 }
+
+#[test]
+fn consecutive_seeds_have_every_lasting_fault_that_the_promise_covers_and_no_other() {
+    let promise = "stays-available.except = ['mute', { faults = ['deaf'], if = 'quorum=false' }]";
+    let text = SYSTEM.replace("start = ['x']", &format!("start = ['x', '{{data}}']\n{promise}"));
+    let description = Description::parse(&text, Path::new("system.toml")).unwrap();
+    let of = |text: &str, seed| {
+        let options = randomize(given(text), Seed(seed), &description, without(&[]));
+        options.resolve(Seed(seed)).unwrap()
+    };
+    for (quorum, count) in [(true, 16), (false, 14)] {
+        let text = format!("workload = 'register'\noption = ['quorum={quorum}']");
+        let faults: BTreeSet<_> =
+            (40..48).flat_map(|seed| of(&text, seed).lasting_faults).collect();
+        assert_eq!(faults.len(), count, "{faults:?}");
+        assert!(!faults.contains("mute:leader") && faults.contains("deaf:leader") == quorum);
+    }
+    for text in ["nodes = 2", "nemesis = ['kill']", "workload = 'lease'", "max-outage = '9s'"] {
+        assert!(of(text, 1).lasting_faults.is_empty(), "{text}");
+    }
+}
