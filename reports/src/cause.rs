@@ -181,8 +181,8 @@ impl Cause {
             }
             (None, Some((0, rate))) if rate.is_likely() => match &self.fixed_fault {
                 Some(fault) => format!(
-                    "It follows {}, and needs no scheduled fault: {rate} runs with other timing \
-                     and none of those fail too.",
+                    "It needs no scheduled fault: {rate} runs with other timing and none of those \
+                     fail too. They keep the other faults, of which the last is {}.",
                     shortened(fault, 100)
                 ),
                 None => format!(

@@ -41,11 +41,20 @@ pub(crate) fn longest(coverage: &Coverage) -> Option<String> {
         return Some(format!("none of {} or more", seconds(SHORTEST_OUTAGE_MS)));
     };
     let after = outage.after.as_ref().map(|fault| format!(", after {}", shortened(fault, 80)));
+    // A row begins with its fault, and so can be a little shorter than the outage.
+    let is_its_row =
+        |row: &&OutageRow| row.worst_ms.abs_diff(outage.duration_ms) < SHORTEST_OUTAGE_MS;
+    let kind = coverage.outages.0.iter().find(is_its_row).map(|row| {
+        let is_endless = row.never_served == row.times_ms.len() as u64;
+        let end = if is_endless { ", never served while it lasted" } else { "" };
+        format!(" ({}{end})", display_name(&row.fault))
+    });
     Some(format!(
-        "{} at most, from {} on{}",
+        "{} at most, from {} on{}{}",
         seconds(outage.duration_ms),
         seconds(outage.from_ms),
-        after.unwrap_or_default()
+        after.unwrap_or_default(),
+        kind.filter(|_| outage.after.is_some()).unwrap_or_default()
     ))
 }
 
@@ -106,8 +115,8 @@ pub(crate) fn figure(table: &OutageTable, svg: &str) -> Html {
     }
 }
 
-/// Plots a bar for the median of each kind of fault, and a dot for each fault. Returns `None` for an
-/// empty table.
+/// Plots a bar for the median of each kind of fault, and a dot for each fault. Returns `None` for
+/// an empty table.
 pub(crate) fn svg(table: &OutageTable) -> Option<String> {
     let rows = &table.0[..table.0.len().min(ROWS_LIMIT)];
     let height_px = TOP_PX + ROW_PX * rows.len() as u32 + AXIS_PX;

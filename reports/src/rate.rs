@@ -64,8 +64,8 @@ fn draw(area: &Area<'_>, facts: &Facts<'_>, panel: &Panel, lines: Vec<Line>) -> 
     draw_lines(area, &mut chart, lines, 130)
 }
 
-/// Returns the periods in which the harness had stopped the clients, in seconds: while it waited for
-/// a recovery, and at the end. Those too short to see are left out.
+/// Returns the periods in which the harness had stopped the clients, in seconds: while it waited
+/// for a recovery, and at the end. Those too short to see are left out.
 fn pauses(facts: &Facts<'_>) -> Vec<(f64, f64)> {
     let is_border = |seen: &Observation| {
         matches!(seen, Observation::AllReady | Observation::Recovery { .. } | Observation::RunEnded)

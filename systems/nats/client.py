@@ -10,14 +10,19 @@ from nats.js.errors import APIError, NoStreamResponseError, NotFoundError
 server, reads, message_ids = sys.argv[1:4]
 WRONG_LAST_SEQUENCE = (10071, 10164)
 connection, js, consumers = None, None, set()
+last_used = 0.0
 
 async def connect(timeout):
     """Connects to the client's own node. Automatic reconnection is off, so the driver never sends a request twice."""
-    global connection, js
+    global connection, js, last_used
 
     async def ignore(_):
         pass
 
+    # The event loop rests between operations, so a server may have dropped an idle client for missing its pings. Let the driver see that.
+    if time.monotonic() - last_used > 1:
+        await asyncio.sleep(0.01)
+    last_used = time.monotonic()
     if connection is None or not connection.is_connected:
         connection = await nats.connect(
             server, allow_reconnect=False, connect_timeout=0.5, max_reconnect_attempts=1, reconnect_time_wait=0, error_cb=ignore

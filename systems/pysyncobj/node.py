@@ -1,12 +1,21 @@
 """A key-value store on PySyncObj, served over HTTP. Every operation goes through the log, reads too."""
-import copy, json, logging, sys
+import copy, json, logging, os, sys
 from http.server import BaseHTTPRequestHandler
 from socketserver import ThreadingTCPServer
 
 from pysyncobj import SyncObj, SyncObjConf, SyncObjConsumer, SyncObjException, replicated
 
-address, port, data, peers, compact_after = sys.argv[1:]
+address, port, data, peers, compact_after, on_error = sys.argv[1:]
 logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s")
+
+class ExitOnError(logging.Handler):
+    """The library only logs an exception of its thread, and goes on."""
+    def emit(self, record: logging.LogRecord) -> None:
+        if record.exc_info:
+            os._exit(1)
+
+if on_error == "exit":
+    logging.getLogger().addHandler(ExitOnError())
 
 class Store(SyncObjConsumer):
     """The replicated state.

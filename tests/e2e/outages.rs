@@ -34,7 +34,8 @@ fn a_deaf_leader_breaks_the_promise_and_shrinks_to_that_fault() {
     let failed = run(home.path(), "sim c.toml --defect no-check-quorum --json");
     let failed = failed.expect_code(INVALID).expect_words(&["could send but not receive"]);
     expect_same_verdict_from_check(&failed.run_directory());
-    let shrunk = run(home.path(), "shrink labrys-runs/latest --file small.toml").expect_code(0);
+    let shrunk =
+        run(home.path(), "shrink labrys-runs/latest --file small.toml --runs 3").expect_code(0);
     shrunk.expect_words(&["No scheduled fault came before"]);
     let small = fs::read_to_string(home.path().join("small.toml")).unwrap();
     assert!(small.contains("lasting-faults = [\"deaf:leader\"]"), "{small}");

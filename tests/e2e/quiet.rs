@@ -51,11 +51,15 @@ fn a_pass_an_unknown_and_a_series_take_a_few_lines() {
 }
 
 #[test]
-fn a_pass_names_what_the_simulator_has_faked() {
+fn only_the_report_of_a_pass_names_what_the_simulator_has_faked() {
     let directory = project(&[("size.sh", "cat /proc/self/statm")]);
-    let command = |line| run(directory.path(), &format!("sim -- {line}")).expect_code(0);
-    command("sh size.sh").expect_words(&["lacks what a program used: real resident"]);
-    assert!(!command("true").printed().contains("lacks"));
+    let page_of = |line| {
+        let passed = run(directory.path(), &format!("sim -- {line}")).expect_code(0);
+        assert!(!passed.printed().contains("real resident"));
+        fs::read_to_string(directory.path().join("labrys-runs/latest/report/index.html")).unwrap()
+    };
+    assert!(page_of("sh size.sh").contains("real resident"));
+    assert!(!page_of("true").contains("real resident"));
 }
 
 #[test]

@@ -167,8 +167,8 @@ pub enum Observation {
     FinalPhaseAbandoned(String),
     /// The harness has seen that a part of the test could not have failed, for this reason.
     NotTested(String),
-    /// This lasting fault and those after it have tested nothing, for this reason. `is_required`
-    /// says whether the user has chosen the faults.
+    /// This lasting fault has tested nothing, for this reason. `is_required` says whether
+    /// the user has chosen the faults.
     LastingFaultMissed { fault: LastingFault, reason: String, is_required: bool },
     /// The result of a check that is possible only during the run, e.g. by an oracle of the
     /// simulator. [`RecordedCheck`](crate::invariants::RecordedCheck) puts it into the verdict.

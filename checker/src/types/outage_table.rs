@@ -44,7 +44,8 @@ impl OutageTable {
         self.0.is_empty()
     }
 
-    /// Returns the table of all `rows`, such as those of several runs. It has one row for each kind.
+    /// Returns the table of all `rows`, such as those of several runs. It has one row for each
+    /// kind.
     pub fn of(rows: impl IntoIterator<Item = OutageRow>) -> OutageTable {
         let mut merged: Vec<OutageRow> = Vec::new();
         for row in rows.into_iter().filter(|row| !row.times_ms.is_empty()) {

@@ -37,8 +37,8 @@ impl Devices {
         Ok(())
     }
 
-    /// Sends a notice to each device in turn, and then calls `after` with its PID. Returns the first
-    /// error that one of them reports.
+    /// Sends a notice to each device in turn, and then calls `after` with its PID. Returns the
+    /// first error that one of them reports.
     pub fn notify(&mut self, notice: Notice, mut after: impl FnMut(u32)) -> Result<(), Errno> {
         let line = serde_json::to_string(&notice).expect("a notice has no map") + "\n";
         let mut errno = 0;

@@ -15,7 +15,7 @@ mod script;
 pub mod system;
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use labrys_checker::verdict::{Evidence, UnknownKind, Validity, Verdict};
 use labrys_checker::{Budget, CheckSpec, Context, ModelId};
@@ -23,6 +23,7 @@ use labrys_history::{History, read_bytes};
 use labrys_reports::summary::{self, Colour};
 use labrys_reports::{Inputs, RunDescription};
 use labrys_seed::Seed;
+use nix::time::ClockId;
 
 use system::{Plant, Recorded};
 
@@ -41,8 +42,10 @@ fn check(model: ModelId, history: &Recorded) -> Result<(History, Verdict), Strin
     spec.read.model_fields = labrys_checker::fields_of(model.name());
     let read = read_bytes(history.text.as_bytes(), "history.edn", &spec.read)
         .map_err(|error| error.to_string())?;
-    let started = Instant::now();
-    let clock = || started.elapsed();
+    // A test that waits for the CPU must not use up its time.
+    let cpu_time = || Duration::from(ClockId::CLOCK_PROCESS_CPUTIME_ID.now().unwrap());
+    let started = cpu_time();
+    let clock = || cpu_time().saturating_sub(started);
     let budget = Budget::unlimited().with_time_limit(&clock, TIME_LIMIT);
     // The results of a test of Jepsen say that it ran to its end. Otherwise nothing is ever lost.
     let context = Context { budget, finished: Some(true), ..Context::default() };

@@ -213,7 +213,8 @@ impl Health {
     }
 
     /// Returns whether a node is in a broken minority, so that an operation through it says nothing
-    /// about the others. Without a healthy majority, the failures of all nodes belong to the outage.
+    /// about the others. Without a healthy majority, the failures of all nodes belong to the
+    /// outage.
     ///
     /// Either end of a cut link may be the one that goes on leading, so what it serves does count.
     pub fn is_broken(&self, node: &str, time_ns: u64, is_served: bool) -> bool {

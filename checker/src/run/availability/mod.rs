@@ -56,7 +56,9 @@ impl Service {
         let last_ns = history.events().last().map_or(0, |event| event.time_ns);
         let health = Health::of(history, &planned.client_nodes, last_ns);
         let is_write = |operation: &&Operation<'_>| is_write(operation.f(), operation.value());
-        let began_ns = operations.first().map_or(0, |operation| span(operation).0);
+        // A set-up may be long, but precedes the faults.
+        let first_ns = operations.first().map_or(0, |operation| span(operation).0);
+        let began_ns = health.faults.first().map_or(first_ns, |fault| fault.began_ns);
         let until_ns = stops_ns.unwrap_or(last_ns);
         let has_writes =
             operations.iter().filter(is_write).map(span).any(|(from_ns, to_ns)| {

@@ -81,7 +81,9 @@ impl Service {
             return None;
         }
         let within = self.attempts_during(outage.from_ns, outage.from_ns + deadline_ns);
-        Some(vec![within.first()?.index, within.last()?.index])
+        let mut unserved = within.iter().filter(|attempt| !attempt.is_served);
+        let last = unserved.next_back().or(within.last())?;
+        Some(vec![within.first()?.index, last.index])
     }
 
     fn describe(

@@ -8,6 +8,9 @@ use crate::types::outage_table::{LongestOutage, OutageRow, OutageTable};
 
 const SHORTEST_NS: u64 = SHORTEST_OUTAGE_MS * MILLISECOND_NS;
 
+/// A write that began up to so long before a fault, but after the previous one, is only slow.
+const LONGEST_LATENCY_NS: u64 = 1_000 * MILLISECOND_NS;
+
 impl Service {
     pub fn longest(&self) -> Option<LongestOutage> {
         let outage = self.outages.iter().max_by_key(|outage| outage.duration_ns())?;
@@ -40,12 +43,14 @@ impl Service {
             let alone_until_ns = rest.map_or(ends_ns, |rest| rest[rest.len() - 1].until_ns);
             let is_interrupted = rest.is_none() && position + 1 < stretches.len();
             let fault = &self.health.faults[*fault];
-            if let Some((outage, is_never_served)) = self.outage_of(stretch[0].from_ns, ends_ns)
+            let (from_ns, rest_ns) = (stretch[0].from_ns, stretches[position - 1][0].from_ns);
+            let latency_ns = (from_ns - rest_ns).clamp(SHORTEST_NS, LONGEST_LATENCY_NS);
+            if let Some((outage, is_never_served)) = self.outage_of(from_ns, ends_ns, latency_ns)
                 && has_acted(fault)
                 // The next fault may be why this outage went on.
                 && !(is_interrupted && outage.to_ns >= ends_ns)
             {
-                let time_ns = outage.within(stretch[0].from_ns, alone_until_ns).duration_ns();
+                let time_ns = outage.within(from_ns, alone_until_ns).duration_ns();
                 rows.push(OutageRow {
                     fault: self.kind_of(fault, &stretch[0]),
                     times_ms: vec![time_ns / MILLISECOND_NS],
@@ -58,11 +63,11 @@ impl Service {
     }
 
     /// Returns the longest outage that began under a fault, and whether it lasted to the fault's
-    /// end. Returns `None` if no client tried, or if the system was out already.
-    fn outage_of(&self, from_ns: u64, until_ns: u64) -> Option<(Outage, bool)> {
+    /// end. Returns `None` if no client tried, or if the system had been out for `latency_ns`.
+    fn outage_of(&self, from_ns: u64, until_ns: u64, latency_ns: u64) -> Option<(Outage, bool)> {
         let outages = self.outages_during(from_ns, until_ns);
         let first = outages.first()?;
-        if first.from_ns + SHORTEST_NS < from_ns {
+        if first.from_ns + latency_ns < from_ns {
             return None;
         }
         let longest = *outages.iter().max_by_key(|outage| outage.duration_ns())?;

@@ -164,7 +164,8 @@ impl<'a> Search<'a> {
         Ok(helped)
     }
 
-    /// Tries to do without the liveness check, each lasting fault, and each of the system's options.
+    /// Tries to do without the liveness check, each lasting fault, and each of the system's
+    /// options.
     fn reset_settings(&mut self) -> Tried {
         let mut helped =
             self.first_of([TestConfig { inbound_cut: InboundCut::None, ..self.best.clone() }])?;

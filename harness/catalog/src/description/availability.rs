@@ -97,6 +97,12 @@ impl Description {
             for (option, _) in exception.conditions() {
                 let (name, value) =
                     option.split_once('=').ok_or(format!("`{option}` is not NAME=VALUE"))?;
+                // `other-options` would accept a misspelt name, which then never has the value.
+                if !self.options.contains_key(name) {
+                    return Err(format!(
+                        "`{name}` is not in `options`. Declare it with its default"
+                    ));
+                }
                 self.check_option(name, value)?;
             }
             Ok(())

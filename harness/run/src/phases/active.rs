@@ -428,8 +428,8 @@ impl<'a> ActiveRun<'a> {
         Ok((health, recovering.elapsed(), healed.err()))
     }
 
-    /// Runs the workload while the lasting faults are held. The cluster must have recovered. Returns
-    /// whether it has also recovered from each of them.
+    /// Runs the workload while the lasting faults are held. The cluster must have recovered.
+    /// Returns whether it has also recovered from each of them.
     async fn hold_lasting_faults(&mut self, faults: &[LastingFault]) -> Result<Readiness> {
         let driver = self.faults.as_ref().context("this testbed cannot inject faults")?;
         let mut writes = Writes::new(self.client_period, self.test.cluster.client_nodes().len());

@@ -129,16 +129,14 @@ impl LastingFaults<'_> {
             if was_out && has_new_violation(self.test, self.recorder).await? {
                 break;
             }
-            let held = match works {
-                Some(true) => self.inject(fault, position).await?,
-                Some(false) => Held::InVain("no write was served even without it"),
-                None => Held::InVain(WORKLOAD_HAS_ENDED),
-            };
-            if let (Held::InVain(reason), false) = (&held, stop.is_requested()) {
-                let (reason, is_required) = ((*reason).to_owned(), !config.has_default_faults());
-                let missed = Observation::LastingFaultMissed { fault, reason, is_required };
-                self.recorder.record(missed.draft())?;
+            if works != Some(true) {
+                let reason = works.map_or(WORKLOAD_HAS_ENDED, |_| "no write was served before it");
+                self.record_missed(&faults[position..], reason)?;
                 break;
+            }
+            let held = self.inject(fault, position).await?;
+            if let Held::InVain(reason) = held {
+                self.record_missed(&[fault], reason)?;
             }
             was_out = matches!(held, Held::Out);
             let recovered = wait_until_recovered(cluster, config.recovery_timeout());
@@ -148,6 +146,21 @@ impl LastingFaults<'_> {
             }
         }
         Ok(Ok(()))
+    }
+
+    fn record_missed(&self, faults: &[LastingFault], reason: &str) -> Result<()> {
+        let Test { config, stop, .. } = self.test;
+        // The verdict of an interrupted run says so already.
+        if stop.is_requested() {
+            return Ok(());
+        }
+        let is_required = !config.has_default_faults() && config.require_effect != ["none"];
+        for fault in faults.iter().copied() {
+            let reason = reason.to_owned();
+            let missed = Observation::LastingFaultMissed { fault, reason, is_required };
+            self.recorder.record(missed.draft())?;
+        }
+        Ok(())
     }
 
     /// Begins a fault, holds it, and ends it. The clients go on meanwhile.
@@ -195,11 +208,12 @@ impl LastingFaults<'_> {
         Ok((nodes.remove(0), nodes))
     }
 
-    /// Waits until a write is served whose client does not belong to the `broken` node, or until the
-    /// deadline.
+    /// Waits until a write is served whose client does not belong to the `broken` node, or until
+    /// the deadline.
     async fn hold(&mut self, broken: Option<&str>) -> Held {
         let Test { config, cluster, .. } = self.test;
-        let deadline = config.outage_deadline();
+        // An outage without an end must also exceed the user's limit.
+        let deadline = config.outage_deadline().max(config.max_outage);
         let broken = cluster.client_nodes().iter().position(|(name, _)| Some(&**name) == broken);
         sleep(config.failover_time.saturating_mul(MIN_FAILOVERS)).await;
         let mut first_failure = None;

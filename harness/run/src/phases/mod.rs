@@ -2,9 +2,9 @@
 //!
 //! The phases are: build the testbed, start the system, run the clients and the nemesis, undo all
 //! faults, wait for recovery, hold the lasting faults, check liveness, run the final phase, collect
-//! the last observations, tear down, and check the history. If a phase fails, the run ends with an error rather than a
-//! verdict. Its history is checked all the same, and a violation wins over the error. A run that
-//! stops at a violation goes straight to the teardown.
+//! the last observations, tear down, and check the history. If a phase fails, the run ends with an
+//! error rather than a verdict. Its history is checked all the same, and a violation wins over the
+//! error. A run that stops at a violation goes straight to the teardown.
 
 mod active;
 mod check;

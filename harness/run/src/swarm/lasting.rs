@@ -36,7 +36,7 @@ impl Swarm<'_> {
         let failovers = options.time_limit.zip(options.failover_time);
         let failovers = failovers.map_or(f64::MAX, |(limit, time)| limit.div_duration_f64(time));
         let count = ((failovers / failovers_for_each) as usize).min(most).min(others.len());
-        let first = seed.0.wrapping_mul(most as u64).checked_rem(others.len() as u64).unwrap_or(0);
+        let first = seed.0.wrapping_mul(count as u64).checked_rem(others.len() as u64).unwrap_or(0);
         faults.extend(others.iter().cycle().skip(first as usize).take(count));
         options.lasting_faults = Some(faults.iter().map(ToString::to_string).collect());
         options

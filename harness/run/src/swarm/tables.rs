@@ -118,8 +118,8 @@ pub const SERVICE_OUTAGE_BUDGET: u8 = 50;
 pub const INBOUND_CUTS: &[(u32, InboundCut)] =
     &[(12, InboundCut::Leader), (4, InboundCut::Follower), (1, InboundCut::Removed)];
 
-/// The most lasting faults of a run besides the deaf leader, and how many failover times of its time
-/// limit each needs. One takes about five.
+/// The most lasting faults of a run besides the deaf leader, and how many failover times of its
+/// time limit each needs. One takes about five.
 pub const LASTING_FAULTS: (usize, f64) = (2, 15.0);
 
 /// Fault kinds for most `lease` runs. They leave a leader with a stale view of the leases while

@@ -600,7 +600,9 @@ fn consecutive_seeds_have_every_lasting_fault_that_the_promise_covers_and_no_oth
         options.resolve(Seed(seed)).unwrap()
     };
     for (quorum, count) in [(true, 16), (false, 14)] {
-        let text = format!("workload = 'register'\noption = ['quorum={quorum}']");
+        let text = format!(
+            "workload = 'register'\nnodes = 3\noption = ['quorum={quorum}', 'reads=plain']"
+        );
         let faults: BTreeSet<_> =
             (40..48).flat_map(|seed| of(&text, seed).lasting_faults).collect();
         assert_eq!(faults.len(), count, "{faults:?}");

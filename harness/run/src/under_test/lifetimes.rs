@@ -16,8 +16,8 @@ pub(super) struct Lifetime {
     pub exit: Option<Observation>,
 }
 
-/// Returns the daemons of a node, oldest first. An unexpected exit comes with the tail of the node's
-/// log. The log is read only if there is such an exit.
+/// Returns the daemons of a node, oldest first. An unexpected exit comes with the tail of the
+/// node's log. The log is read only if there is such an exit.
 pub(super) fn lifetimes(processes: &Processes, node: usize) -> Result<Vec<Lifetime>> {
     let exits = processes.exits(node)?;
     // The starts are read last, so that each exit has its own.

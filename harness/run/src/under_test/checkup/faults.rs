@@ -185,7 +185,7 @@ impl Checkup<'_> {
         );
         if longest <= described * TOLERATED_FACTOR {
             let advice = if description.stays_available == StaysAvailable::default() {
-                ". If the system promises to serve without a minority, add `stays-available = true`"
+                ". If it promises to serve while a minority is broken, add `stays-available = true`"
             } else {
                 ""
             };
