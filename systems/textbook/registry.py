@@ -3,6 +3,8 @@
 n1 is the registry. The other nodes are providers, which issue unique numbers from a counter on their disk. Every node is also a
 consumer, and calls the first provider whose heartbeats arrive.
 """
+# node.py has no annotations.
+# mypy: allow-untyped-calls
 import asyncio
 import time
 
@@ -14,7 +16,7 @@ EXPIRY_SECONDS = 0.6
 
 
 class Registry(Node):
-    flaws = ("heartbeat-does-no-work",)
+    flaws = ["heartbeat-does-no-work"]  # noqa: RUF012
 
     async def start(self) -> None:
         self.heard: dict[int, float] = {}

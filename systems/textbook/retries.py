@@ -3,6 +3,8 @@
 n1 is a server that issues unique numbers, one at a time and in the order of the requests. Every node is also a front end, which
 passes requests on to it, and repeats those that time out.
 """
+# node.py has no annotations.
+# mypy: allow-untyped-calls
 import asyncio
 
 from node import Node, Rejected, Timeout
@@ -18,7 +20,7 @@ SAVED_RETRIES = 3
 
 
 class Retries(Node):
-    flaws = ("no-retry-budget",)
+    flaws = ["no-retry-budget"]  # noqa: RUF012
 
     async def start(self) -> None:
         self.budget = 0.0
