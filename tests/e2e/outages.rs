@@ -120,9 +120,12 @@ fn a_node_whose_sync_hangs_can_be_killed_and_goes_on_when_the_disk_does() {
 #[test]
 #[requires("a browser")]
 fn the_plot_and_the_lanes_of_the_nodes_agree_with_the_history() {
-    let faults = "lasting-faults = ['kill:leader', 'disk-errors:follower', 'disk-hang:leader']";
+    let faults = "lasting-faults = ['pause:leader', 'disk-errors:follower', 'kill:follower']";
     let home = home_with(&format!("{LASTING}{faults}"));
-    run(home.path(), "sim c.toml").expect_code(0).expect_words(&["outage ", ", after kill n"]);
+    // The election then takes far longer than the gap between two writes.
+    let slow = "--option election-timeout-ms=1500 --recovery-timeout 30s";
+    let passed = run(home.path(), &format!("sim c.toml {slow}")).expect_code(0);
+    passed.expect_words(&["outage ", ", after pause n", "(pause:leader)"]);
     let latest = home.path().join("labrys-runs/latest");
     let events = events(&latest);
     let ms = |event: &Value| event["time_ns"].as_f64().unwrap() / 1e6;
@@ -130,15 +133,15 @@ fn the_plot_and_the_lanes_of_the_nodes_agree_with_the_history() {
     browser.open_file(&latest.join("report/index.html"), "");
     browser.wait_for("document.body.dataset.timeline == 'ready'");
 
-    // The longest gap between two acknowledged writes bounds the outage under the kill.
+    // The longest gap between two acknowledged writes bounds the outage under the pause.
     let is_write = |event: &&Value| event["kind"] == "ok" && event["f"] == "write";
     let writes_ms: Vec<f64> = events.iter().filter(is_write).map(ms).collect();
     let gap_ms = writes_ms.windows(2).map(|pair| pair[1] - pair[0]).fold(0.0, f64::max);
     let rows = verdict(&latest)["coverage"]["outages"].as_array().unwrap().clone();
     let times_ms: Vec<f64> = rows.iter().map(|row| row["worst_ms"].as_f64().unwrap()).collect();
-    assert_eq!((rows.len(), &rows[0]["fault"]), (3, &"kill:leader".into()));
+    assert_eq!((rows.len(), &rows[0]["fault"]), (3, &"pause:leader".into()));
     assert!((100.0..=gap_ms).contains(&times_ms[0]), "{times_ms:?} {gap_ms}");
-    assert_eq!(browser.text("#outages tbody th"), "kill:leader");
+    assert_eq!(browser.text("#outages tbody th"), "pause:leader");
     let widths = "$$('#outages svg rect[opacity=\"0.3\"]').map(bar => bar.getBBox().width)";
     let widths: Vec<f64> = serde_json::from_value(browser.evaluate(widths)).unwrap();
     assert_eq!(widths.len(), 3);

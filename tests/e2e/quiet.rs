@@ -31,6 +31,8 @@ fn shape(finished: &Finished) -> String {
         (r"(?m)^Story.*\n(  .*\n)*", "STORY\n"),
         (r"(?m)^  These .*\n", ""),
         (r"(?m)^  not covered .*\n", ""),
+        (r"(?m)^(  outage  +).*", "${1}LONGEST"),
+        (r"(?m)^  outages .*\n(  .*\n)*", ""),
         (r"\d+([.,]\d+)*", "N"),
     ] {
         text = regex::Regex::new(pattern).unwrap().replace_all(&text, replacement).into_owned();

@@ -27,8 +27,8 @@ pub(super) struct Period {
     pub broken: Nodes,
     /// Those of them that have only lost some links, and still reach a majority of their group.
     pub in_touch: Nodes,
-    /// The nodes that have not been started yet, or are left stopped in a cluster that is ready.
-    /// They are no members.
+    /// Spare nodes that have not been started yet, and nodes left stopped in a cluster that is
+    /// ready. They are no members.
     pub absent: Nodes,
     /// Whether the healthy nodes are a majority of each group.
     pub has_majority: bool,
@@ -81,6 +81,9 @@ impl Health {
         }
         let groups: Vec<Nodes> = groups.into_values().collect();
         let leaders = leaders(history);
+        // The first nodes are recorded together, and perhaps only after the first fault.
+        let first_ns = first_starts_ns.values().copied().min().unwrap_or(0);
+        first_starts_ns.retain(|_, start_ns| *start_ns - first_ns > SAMPLING_LAG_NS);
         let mut health = Health {
             faults: applied_faults(history),
             periods: Vec::new(),

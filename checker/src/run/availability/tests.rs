@@ -250,3 +250,13 @@ fn a_spare_is_a_member_once_it_runs_and_a_removed_node_is_none() {
     assert_eq!(violations("kill n1", 2_000), ["kill-leader"]);
     assert!(violations("kill n1 n3", 35_000).is_empty());
 }
+
+#[test]
+fn the_first_nodes_are_members_before_their_start_is_recorded() {
+    let mut run = Run::new(&[]);
+    run.fault("kill n1", 5_000, 30_000);
+    for node in NODES {
+        run.see(25_000, &Observation::Started { node: node.to_owned(), unix_ms: None });
+    }
+    assert_eq!(run.out(5_000, 30_000).violations(), ["kill-leader"]);
+}
