@@ -28,14 +28,25 @@ fn events(run: &Path) -> Vec<Value> {
     history.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-#[test]
-fn a_deaf_leader_breaks_the_promise_and_shrinks_to_that_fault() {
+/// Returns the directory of a run in which a deaf leader has broken the promise.
+fn home_with_deaf_leader() -> tempfile::TempDir {
     let home = home_with(&format!("{LASTING}lasting-faults = ['pause:follower', 'deaf:leader']"));
     let failed = run(home.path(), "sim c.toml --defect no-check-quorum --json");
-    let failed = failed.expect_code(INVALID).expect_words(&["could send but not receive"]);
-    expect_same_verdict_from_check(&failed.run_directory());
-    let shrunk =
-        run(home.path(), "shrink labrys-runs/latest --file small.toml --runs 3").expect_code(0);
+    failed.expect_code(INVALID).expect_words(&["could send but not receive"]);
+    home
+}
+
+#[test]
+fn a_deaf_leader_breaks_the_promise() {
+    let home = home_with_deaf_leader();
+    expect_same_verdict_from_check(&home.path().join("labrys-runs/latest"));
+}
+
+#[test]
+#[ignore = "takes minutes: cargo xtask test --all"]
+fn an_outage_shrinks_to_its_lasting_fault() {
+    let home = home_with_deaf_leader();
+    let shrunk = run(home.path(), "shrink labrys-runs/latest --file small.toml").expect_code(0);
     shrunk.expect_words(&["No scheduled fault came before"]);
     let small = fs::read_to_string(home.path().join("small.toml")).unwrap();
     assert!(small.contains("lasting-faults = [\"deaf:leader\"]"), "{small}");
