@@ -41,7 +41,7 @@ pub(crate) fn build(
         return connect();
     }
     let needs_agents = config.has_faults()?
-        || !config.lasting_faults.is_empty()
+        || !config.lasting()?.is_empty()
         || inventory.process.is_some()
         || inventory.host.is_some();
     let machines = needs_agents.then(connect).transpose()?;

@@ -186,7 +186,7 @@ fn check(test: &TestConfig) -> Result<(), ConfigError> {
     if test.workload == NO_WORKLOAD || is_path(&test.workload) {
         return refuse("--workload", &format!("`{}`", test.workload));
     }
-    if !test.lasting_faults.is_empty() {
+    if !test.lasting()?.is_empty() {
         return refuse("--lasting-faults", "lasting faults");
     }
     if is_path(&test.model) {
