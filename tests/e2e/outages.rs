@@ -144,9 +144,12 @@ fn the_plot_and_the_lanes_of_the_nodes_agree_with_the_history() {
     browser.open_file(&latest.join("report/index.html"), "");
     browser.wait_for("document.body.dataset.timeline == 'ready'");
 
-    // The longest gap between two acknowledged writes bounds the outage under the pause.
+    // The longest time without an acknowledged write bounds the outage under the pause. The pause
+    // may come before the first one.
     let is_write = |event: &&Value| event["kind"] == "ok" && event["f"] == "write";
-    let writes_ms: Vec<f64> = events.iter().filter(is_write).map(ms).collect();
+    let writes = events.iter().filter(is_write);
+    let writes_ms: Vec<f64> =
+        events.first().into_iter().chain(writes).chain(events.last()).map(ms).collect();
     let gap_ms = writes_ms.windows(2).map(|pair| pair[1] - pair[0]).fold(0.0, f64::max);
     let rows = verdict(&latest)["coverage"]["outages"].as_array().unwrap().clone();
     let times_ms: Vec<f64> = rows.iter().map(|row| row["worst_ms"].as_f64().unwrap()).collect();
