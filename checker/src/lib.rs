@@ -38,9 +38,12 @@ mod types;
 
 pub use builtin::{catalog, declaration, inference, models, transactions, workload_checkers};
 pub use linearizable::removal;
+pub use run::usage::{Samples, samples};
 pub use run::{availability, coverage, invariants, nodes, statistics};
 pub use support::delta;
-pub use types::{access, class, initial, lasting, model, observer, spec, verdict, violation};
+pub use types::{
+    access, class, initial, lasting, long_run, model, observer, spec, usage, verdict, violation,
+};
 
 pub use builtin::catalog::ModelId;
 pub use builtin::transactions::Isolation;
@@ -53,5 +56,6 @@ pub use linearizable::Linearizable;
 pub use linearizable::removal::Removal;
 pub use types::checker::{CheckError, Checker, Context};
 pub use types::class::{Class, ClassCall};
+pub use types::earlier::Earlier;
 pub use types::model::{Meaning, Model, ModelError};
 pub use types::spec::CheckSpec;

@@ -15,6 +15,7 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -81,6 +82,8 @@ struct Shared {
     room: Condvar,
     /// Lock order: `output` before `state`.
     output: Mutex<Output>,
+    /// The bytes that have been written to the present file.
+    length_bytes: AtomicU64,
 }
 
 #[derive(Default)]
@@ -91,6 +94,8 @@ struct State {
     buffer: Vec<u8>,
     failure: Option<RecordError>,
     finished: bool,
+    /// Whether the present file has its first event, which states the version.
+    has_version: bool,
     censor: Option<Censor>,
 }
 
@@ -128,6 +133,7 @@ impl Recorder {
             wake: Condvar::new(),
             room: Condvar::new(),
             output: Mutex::new(Output { sink, writing: Vec::new() }),
+            length_bytes: AtomicU64::new(0),
         });
         let flusher_shared = Arc::clone(&shared);
         let flusher = std::thread::Builder::new()
@@ -174,6 +180,36 @@ impl Recorder {
         self.shared.flush();
     }
 
+    /// Returns the length of the file, without what is still buffered.
+    pub fn length_bytes(&self) -> u64 {
+        self.shared.length_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Renames the file to `finished`, and goes on in a new one, which begins with `first`. The two
+    /// files together are one history.
+    pub fn begin_part(&self, finished: &Path, first: Draft) -> Result<(), RecordError> {
+        let Shared { path, clock, .. } = &*self.shared;
+        let mut output = lock(&self.shared.output);
+        let mut state = lock(&self.shared.state);
+        state.check()?;
+        let mut replace = || -> io::Result<()> {
+            output.sink.write_all(&std::mem::take(&mut state.buffer))?;
+            std::fs::rename(path, finished)?;
+            output.sink = Box::new(OpenOptions::new().append(true).create_new(true).open(path)?);
+            Ok(())
+        };
+        if let Err(error) = replace() {
+            return Err(state.failure.insert(io_error(path, "begin a part in", error)).clone());
+        }
+        self.shared.length_bytes.store(0, Ordering::Relaxed);
+        state.has_version = false;
+        let event = first.at(state.events, clock.now_ns().max(state.last_time_ns));
+        state.append(&event)?;
+        drop((state, output));
+        self.flush();
+        Ok(())
+    }
+
     /// Flushes and syncs the file. Afterwards `record` fails, and calling `finish` again returns
     /// the same result. Dropping the recorder also flushes, but cannot report errors.
     pub fn finish(&self) -> Result<(), RecordError> {
@@ -214,7 +250,7 @@ impl State {
         let censored = self.censor.and_then(|censor| censor(event));
         let written = censored.as_ref().unwrap_or(event);
         serde_json::to_writer(&mut self.buffer, written).expect("every event has a form in JSON");
-        if self.events == 0 {
+        if !std::mem::replace(&mut self.has_version, true) {
             crate::marks::add_version(&mut self.buffer);
         }
         self.buffer.push(b'\n');
@@ -259,6 +295,7 @@ impl Shared {
         self.room.notify_all();
         if !writing.is_empty() {
             let written = sink.write_all(writing).and_then(|()| sink.flush());
+            self.length_bytes.fetch_add(writing.len() as u64, Ordering::Relaxed);
             writing.clear();
             self.set_failure("write", written);
         }

@@ -130,8 +130,14 @@ impl<'a> Facts<'a> {
         Facts { nodes: Nodes::of(&facts), ..facts }
     }
 
-    /// Returns the number of operations per outcome, in the order of [`OUTCOMES`].
+    /// Returns the number of the run's operations per outcome, in the order of [`OUTCOMES`].
     pub fn outcomes(&self) -> [u64; 3] {
+        let of_long_run = self.inputs.verdict.long_run.as_ref().map(|run| run.outcomes());
+        of_long_run.unwrap_or_else(|| self.outcomes_in_history())
+    }
+
+    /// Like [`Facts::outcomes`], without the operations that a long run has left in its parts.
+    pub fn outcomes_in_history(&self) -> [u64; 3] {
         std::array::from_fn(|at| {
             self.functions.values().map(|function| function.outcomes[at]).sum()
         })

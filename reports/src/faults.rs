@@ -89,6 +89,9 @@ pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<Event
                 | Observation::Started { .. }
                 | Observation::RunStarted { .. }
                 | Observation::Planned(_)
+                | Observation::Usage { .. }
+                | Observation::KeysRetired
+                | Observation::PartBegan { .. }
                 | Observation::Assertion { .. }
         ) {
             // Other parts of the report show the exceptions.

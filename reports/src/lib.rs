@@ -35,6 +35,7 @@ pub mod lamport;
 mod lanes;
 mod latency;
 mod logs;
+mod long_run;
 mod nodes;
 pub mod outages;
 mod page;
@@ -51,6 +52,7 @@ pub mod story;
 pub mod summary;
 mod surviving;
 mod total;
+mod usage;
 mod violation_summary;
 mod violations;
 

@@ -154,6 +154,8 @@ fn describe(event: EventRef<'_>, seen: Observation) -> Option<String> {
         | Planned(_)
         | ImpliedFaults(_)
         | Wrote { .. }
+        | Usage { .. }
+        | KeysRetired
         | Attached { .. }
         | Assertion { .. }
         | CommandScope { .. }
@@ -165,6 +167,7 @@ fn describe(event: EventRef<'_>, seen: Observation) -> Option<String> {
         Primary { node } => format!("{node} is the leader"),
         Exit { node, status, .. } => format!("{node} exited ({status})"),
         Started { node, .. } => format!("{node} has started"),
+        PartBegan { part, .. } => format!("part {part} of the run begins"),
         AllReady => "all nodes are ready".to_owned(),
         Overloaded { .. } => "the machine is overloaded".to_owned(),
         TearingDown | RunEnded => f.to_string(),

@@ -20,6 +20,9 @@ const WINDOWS: f64 = 120.0;
 /// Maximum number of functions that get a line. More would be indistinguishable.
 const FUNCTIONS_LIMIT: usize = 6;
 
+/// The dashes of the lines, in the order of [`OUTCOMES`].
+pub(crate) const DASHES: [Option<(i32, i32)>; 3] = [None, Some((7, 3)), Some((2, 3))];
+
 /// The run divided by this is about as wide as the label of a pause.
 const SHORTEST_PAUSE_DIVISOR: u64 = 70;
 
@@ -32,10 +35,6 @@ pub(crate) fn svg(facts: &Facts<'_>) -> String {
         description,
         |area| {
             let (above, below) = area.split_vertically(PANEL_HEIGHT_PX);
-            let label = |rate: &f64| match rounded(*rate) {
-                rate if rate.fract() == 0.0 => count(rate as u64),
-                rate => rate.to_string(),
-            };
             let by_outcomes =
                 Panel { title: "Completions per second, by outcome", label, is_bottom: false };
             let by_functions = Panel {
@@ -48,6 +47,13 @@ pub(crate) fn svg(facts: &Facts<'_>) -> String {
             draw(&below, facts, &by_functions, by_function(facts, &rates))
         },
     )
+}
+
+pub(crate) fn label(rate: &f64) -> String {
+    match rounded(*rate) {
+        rate if rate.fract() == 0.0 => count(rate as u64),
+        rate => rate.to_string(),
+    }
 }
 
 fn draw(area: &Area<'_>, facts: &Facts<'_>, panel: &Panel, lines: Vec<Line>) -> Result<(), Error> {
@@ -141,7 +147,6 @@ impl<'f> Rates<'f> {
 }
 
 fn by_outcome(rates: &Rates<'_>) -> Vec<Line> {
-    let dashes = [None, Some((7, 3)), Some((2, 3))];
     let mut totals = [0_u64; OUTCOMES.len()];
     for (operation, _) in rates.completed() {
         totals[outcome_index(operation)] += 1;
@@ -149,7 +154,7 @@ fn by_outcome(rates: &Rates<'_>) -> Vec<Line> {
     let line = |position: usize| Line {
         name: format!("{} ({})", OUTCOMES[position], count(totals[position])),
         colour: OUTCOME_COLOURS[position],
-        dash: dashes[position],
+        dash: DASHES[position],
         points: rates.points(|operation| outcome_index(operation) == position),
     };
     (0..OUTCOMES.len()).map(line).collect()

@@ -1,5 +1,6 @@
 //! Renders and writes the files of a report: `index.html`, `timeline.svg`, `latency.svg`,
-//! `rate.svg`, and where they apply, `outages.svg`, `clock.svg`, `total.svg` and `cause.svg`.
+//! `rate.svg`, and where they apply, `outages.svg`, `usage.svg`, `clock.svg`, `total.svg` and
+//! `cause.svg`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,7 +10,7 @@ use thiserror::Error;
 
 use crate::cause::Cause;
 use crate::facts::Facts;
-use crate::{Inputs, clock, latency, outages, page, picture, rate, total};
+use crate::{Inputs, clock, latency, long_run, outages, page, picture, rate, total, usage};
 
 /// A file or the directory of a report could not be written.
 #[derive(Debug, Error)]
@@ -32,6 +33,8 @@ pub struct Rendered {
     pub rate_svg: String,
     /// The outages under each kind of fault, if any fault came alone.
     pub outages_svg: Option<String>,
+    /// What the nodes have used over time, if that was sampled.
+    pub usage_svg: Option<String>,
     /// The nodes' clock offsets over time, if they were observed.
     pub clock_svg: Option<String>,
     /// The sum of the balances over time, if the workload is a bank.
@@ -44,11 +47,16 @@ pub struct Rendered {
 pub fn render(inputs: &Inputs<'_>) -> Rendered {
     let _notation = inputs.history.notation().enter();
     let facts = Facts::of(*inputs);
+    let (latency_svg, rate_svg) = match &inputs.verdict.long_run {
+        Some(run) => (long_run::latency_svg(&facts, run), long_run::rate_svg(&facts, run)),
+        None => (latency::svg(&facts), rate::svg(&facts)),
+    };
     let mut rendered = Rendered {
         index_html: String::new(),
         timeline_svg: picture::svg(&facts),
-        latency_svg: latency::svg(&facts),
-        rate_svg: rate::svg(&facts),
+        latency_svg,
+        rate_svg,
+        usage_svg: usage::svg(&facts),
         outages_svg: inputs.verdict.coverage.as_ref().and_then(|it| outages::svg(&it.outages)),
         clock_svg: clock::svg(&facts),
         total_svg: total::svg(&facts),
@@ -74,6 +82,7 @@ pub fn write(directory: &Path, inputs: &Inputs<'_>) -> Result<PathBuf, ReportErr
         ("latency.svg", Some(&rendered.latency_svg)),
         ("rate.svg", Some(&rendered.rate_svg)),
         ("outages.svg", rendered.outages_svg.as_ref()),
+        ("usage.svg", rendered.usage_svg.as_ref()),
         ("clock.svg", rendered.clock_svg.as_ref()),
         ("total.svg", rendered.total_svg.as_ref()),
         ("cause.svg", rendered.cause_svg.as_ref()),

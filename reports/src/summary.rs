@@ -497,6 +497,8 @@ fn tested(out: &mut String, facts: &Facts<'_>) {
         }
         out.push_str(&scope::line("operations", &[line]));
     }
+    let size = verdict.long_run.as_ref().map(crate::long_run::size);
+    out.push_str(&scope::line("checked in", size.as_slice()));
     let properties = crate::coverage::properties(facts).into_iter();
     let properties = properties.map(|[name, _, outcome]| format!("{}: {outcome}", one_line(&name)));
     out.push_str(&scope::line("properties", &properties.collect::<Vec<_>>()));
@@ -518,6 +520,7 @@ fn tested(out: &mut String, facts: &Facts<'_>) {
     }
     let outage = verdict.coverage.as_ref().and_then(crate::outages::longest);
     out.push_str(&scope::line("outage", outage.as_slice()));
+    out.push_str(&scope::line("grows", &crate::usage::growth(facts)));
 }
 
 pub(crate) fn milliseconds(ms: u64) -> String {

@@ -8,8 +8,9 @@ use labrys_config::TestConfig;
 use labrys_config::error::chain;
 use labrys_config::files::from_here;
 use labrys_config::run_directory::RunDirectory;
-use labrys_config::verdict::check_within_limits;
+use labrys_config::verdict::{check_within_limits, spec_of};
 use labrys_history::{History, ReadOptions};
+use labrys_import::PartsCheck;
 use labrys_recorded::runs;
 use labrys_reports::{Inputs, summary};
 
@@ -40,8 +41,11 @@ pub fn run(Arguments { directory }: &Arguments) -> Outcome {
     }
     let directory = RunDirectory::open(directory).map_err(Failure::usage)?;
     let config = directory.read_config().map_err(Failure::usage)?;
-    let history =
-        read_within_memory(&directory.history(), ReadOptions::default()).map_err(Failure::usage)?;
+    if directory.is_long() && !directory.parts().outline().exists() {
+        check_parts(&config, &directory)?;
+    }
+    let file = if directory.is_long() { directory.parts().outline() } else { directory.history() };
+    let history = read_within_memory(&file, ReadOptions::default()).map_err(Failure::usage)?;
     let mut written = Ok(());
     let verdict = if directory.has_verdict() {
         directory.read_verdict().map_err(Failure::usage)?
@@ -97,4 +101,24 @@ fn index(root: &Path) -> Outcome {
 fn check_now(config: &TestConfig, history: &History) -> Result<Verdict, Failure> {
     eprintln!("labrys: the run was interrupted before its verdict; checking its history");
     check_within_limits(config, &[], history).map_err(Failure::usage)
+}
+
+/// Like [`check_now`], for a long run. Writes its outline and its verdict.
+fn check_parts(config: &TestConfig, directory: &RunDirectory) -> Result<(), Failure> {
+    // The run will write both itself.
+    if directory.is_held() {
+        return Err(Failure::usage(anyhow!("the run is not over. Watch it with `labrys serve`")));
+    }
+    eprintln!("labrys: the run was interrupted before its verdict; checking its parts");
+    let parts = directory.parts();
+    let mut check = PartsCheck::new(parts.clone(), spec_of(config).map_err(Failure::usage)?, &[]);
+    for _ in 0..parts.count() {
+        check.check_next();
+    }
+    let last = directory.read_last_part().map_err(Failure::usage)?;
+    let (verdict, outline) = check.finish(last).map_err(Failure::usage)?;
+    directory
+        .write_verdict(&verdict)
+        .and_then(|()| parts.write_outline(&outline))
+        .map_err(Failure::of)
 }

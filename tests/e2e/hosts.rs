@@ -655,3 +655,34 @@ fn programs_in_directories_of_the_description_reach_the_machines() {
         assert_eq!(log.trim(), format!("started with <{arguments}>"));
     }
 }
+
+#[requires("root", "sshd")]
+#[test]
+fn names_that_ssh_knows_are_enough_and_a_slow_login_is_waited_for() {
+    let machines = Machines::three();
+    machines.name_in_ssh_config();
+    // The default directory is then each machine's own.
+    for number in 1..=3 {
+        machines.console(number, &format!("mount --bind {} /var/tmp", machines.directory()));
+    }
+    let configuration = machines.read("ssh_config");
+    let slow = "Host vm3\nProxyCommand sh -c '[ -e woken ] || sleep 7; touch woken; exec bash -c \
+        \"exec 3<>/dev/tcp/%h/22; cat <&3 & cat >&3; kill \\$!\"'\n";
+    machines.write("ssh_config", &format!("{slow}{configuration}"));
+    let test = "test --hosts vm1,vm2,vm3 --swarm false --nemesis none --rate 20 --time-limit 2s";
+    machines.run(test).expect_code(0).expect_words(&["waiting for an ssh login on vm3"]);
+    assert!(machines.read("labrys-runs/latest/test.toml").contains("address = \"10.9.0.2\""));
+    let history = machines.read("labrys-runs/latest/history.jsonl");
+    assert!(history.lines().any(|line| line.contains("open-files") && line.contains("vm2")));
+
+    machines.here("rm woken");
+    machines.write("ssh_config", &format!("ConnectTimeout 1\n{slow}{configuration}"));
+    machines.run(test).expect_one_clear_error(ENVIRONMENT, &["vm3", "ConnectTimeout"]);
+
+    // As Vagrant writes it.
+    let careless = "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\n";
+    machines.write("ssh_config", &format!("{careless}{configuration}"));
+    machines.run(test).expect_one_clear_error(ENVIRONMENT, &["host key", "ssh-keyscan"]);
+    machines.here("mkdir .ssh; cp known_hosts .ssh");
+    machines.run("doctor --hosts vm1,vm2,vm3").expect_code(0);
+}

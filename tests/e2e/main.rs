@@ -34,6 +34,7 @@ mod hosts;
 mod images;
 mod interrupt;
 mod leaders;
+mod long_runs;
 mod oracles;
 mod outages;
 mod own_faults;

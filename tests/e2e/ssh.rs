@@ -90,6 +90,20 @@ impl Machines {
         fs::write(self.path(name), text).unwrap();
     }
 
+    /// Lets ssh on the control machine know the machines as `vm1`, `vm2` and so on, by the file
+    /// `ssh_config`.
+    pub fn name_in_ssh_config(&self) {
+        let (key, known) = (self.path("user"), self.path("known_hosts"));
+        let host = |number| format!("Host vm{number}\nHostName 10.9.0.{number}\n");
+        let hosts: String = (1..=self.count).map(host).collect();
+        let (key, known) = (key.display(), known.display());
+        self.write(
+            "ssh_config",
+            &format!("{hosts}Host *\nIdentityFile {key}\nUserKnownHostsFile {known}\n"),
+        );
+        self.here("mount --bind ssh_config /etc/ssh/ssh_config");
+    }
+
     /// The directory of Labrys on each machine.
     pub fn directory(&self) -> String {
         self.path("machine").display().to_string()

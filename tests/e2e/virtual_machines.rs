@@ -9,7 +9,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use labrys_faults::types::read_schedule;
 use labrys_prerequisites::requires;
 
-use crate::common::{ENVIRONMENT, INVALID, UNKNOWN, check_of, eventually, finish, root, verdict};
+use crate::common::{
+    ENVIRONMENT, INVALID, UNKNOWN, check_of, eventually, expect_effects, finish, root, verdict,
+};
 use crate::ssh::Machines;
 
 const COUNT: usize = 3;
@@ -87,6 +89,21 @@ fn every_family_works_and_is_undone_even_if_the_harness_is_killed() {
     run.kill();
     expect_as_before(&machines, "the harness was killed");
     machines.run(&format!("heal {}", run.directory)).expect_code(0);
+}
+
+#[requires("root", "qemu-system-x86_64", "mmdebstrap", "/dev/net/tun")]
+#[test]
+#[ignore = "slow: boots three virtual machines"]
+fn a_campaign_finds_a_defect_on_machines_that_are_only_named() {
+    let machines = guests(COUNT);
+    machines.name_in_ssh_config();
+    let test = TEST.replace("--testbed ssh --hosts hosts.toml", "--hosts vm1,vm2,vm3");
+    let campaign = "--nemesis partition,pause,kill --time-limit 90s --unique-values true";
+    let control = machines.run(&format!("{test} {campaign} --json")).expect_code(0);
+    println!("{}", control.stderr);
+    expect_effects(&control.run_directory(), &["partition", "pause", "kill"]);
+    let found = machines.run(&format!("{test} {campaign} --defect follower-read --test-count 3"));
+    println!("{}", found.expect_code(INVALID).printed());
 }
 
 fn guests(count: usize) -> Machines {

@@ -70,9 +70,9 @@ impl DataSurvey {
 }
 
 #[cfg(target_os = "linux")]
-mod reads {
-    use std::collections::BTreeMap;
+pub(crate) mod reads {
     use std::collections::btree_map::Entry;
+    use std::collections::{BTreeMap, BTreeSet};
     use std::ffi::OsStr;
     use std::mem::MaybeUninit;
     use std::os::fd::OwnedFd;
@@ -82,8 +82,26 @@ mod reads {
 
     use rustix::fs::inotify::{self, CreateFlags, Reader, WatchFlags};
 
-    /// An instance of inotify, and its directories by their watch descriptors.
-    type Watches = (OwnedFd, BTreeMap<i32, PathBuf>);
+    /// An instance of inotify.
+    struct Watches {
+        queue: OwnedFd,
+        /// By their watch descriptors.
+        directories: BTreeMap<i32, PathBuf>,
+        read: BTreeSet<PathBuf>,
+    }
+
+    impl Watches {
+        fn collect(&mut self) {
+            let mut buffer = vec![MaybeUninit::uninit(); 1 << 16];
+            let mut events = Reader::new(&self.queue, &mut buffer);
+            while let Ok(event) = events.next() {
+                let directory = self.directories.get(&event.wd());
+                if let (Some(directory), Some(name)) = (directory, event.file_name()) {
+                    self.read.insert(directory.join(OsStr::from_bytes(name.to_bytes())));
+                }
+            }
+        }
+    }
 
     /// By data directory. They are kept here, because over ssh each survey is a call to an agent.
     static WATCHES: Mutex<BTreeMap<PathBuf, Watches>> = Mutex::new(BTreeMap::new());
@@ -92,37 +110,38 @@ mod reads {
     /// watches `directories`. If the machine has no watch left, nothing counts as read.
     pub fn take(root: &Path, directories: Vec<PathBuf>) -> Vec<PathBuf> {
         let mut all = WATCHES.lock().unwrap_or_else(PoisonError::into_inner);
-        let (queue, watched) = match all.entry(root.to_owned()) {
+        let watches = match all.entry(root.to_owned()) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(place) => {
                 let flags = CreateFlags::CLOEXEC | CreateFlags::NONBLOCK;
                 let Ok(queue) = inotify::init(flags) else { return Vec::new() };
-                place.insert((queue, BTreeMap::new()))
+                place.insert(Watches { queue, directories: BTreeMap::new(), read: BTreeSet::new() })
             }
         };
         for directory in directories {
-            if let Ok(watch) = inotify::add_watch(&*queue, &directory, WatchFlags::ACCESS) {
-                watched.insert(watch, directory);
+            if let Ok(watch) = inotify::add_watch(&watches.queue, &directory, WatchFlags::ACCESS) {
+                watches.directories.insert(watch, directory);
             }
         }
-        let mut read = Vec::new();
-        let mut buffer = vec![MaybeUninit::uninit(); 1 << 16];
-        let mut events = Reader::new(&*queue, &mut buffer);
-        while let Ok(event) = events.next() {
-            if let (Some(directory), Some(name)) = (watched.get(&event.wd()), event.file_name()) {
-                read.push(directory.join(OsStr::from_bytes(name.to_bytes())));
-            }
-        }
-        read
+        watches.collect();
+        std::mem::take(&mut watches.read).into_iter().collect()
+    }
+
+    /// Empties the kernel's queue for `root`, which listings of its directories would overflow.
+    pub fn collect(root: &Path) {
+        let mut all = WATCHES.lock().unwrap_or_else(PoisonError::into_inner);
+        all.get_mut(root).into_iter().for_each(Watches::collect);
     }
 }
 
 /// Nodes run only on Linux.
 #[cfg(not(target_os = "linux"))]
-mod reads {
+pub(crate) mod reads {
     use std::path::{Path, PathBuf};
 
     pub fn take(_: &Path, _: Vec<PathBuf>) -> Vec<PathBuf> {
         Vec::new()
     }
+
+    pub fn collect(_: &Path) {}
 }

@@ -16,6 +16,7 @@ use crate::daemon::DaemonSpec;
 use crate::data_survey::{DataSurvey, SurveyedData};
 use crate::process::{ProcessIdentity, ProcessState, Signal};
 use crate::text_files::{FileSearch, TextFile};
+use crate::usage::Usage;
 
 /// The name of the host of all clients, as the endpoint of a link. No node may use this name.
 pub const CLIENTS: &str = "clients";
@@ -184,6 +185,17 @@ pub trait Host: Send + Sync {
     /// call.
     fn survey_data(&self, survey: &DataSurvey) -> Result<SurveyedData, HostError> {
         Ok(survey.run())
+    }
+
+    /// Returns what the node uses, if it runs. `data` is its data directory.
+    fn usage(&self, data: &Path) -> Result<Option<Usage>, HostError> {
+        let Some(daemon) = self.daemon()? else { return Ok(None) };
+        if self.is_gone(daemon)? {
+            return Ok(None);
+        }
+        let mut processes = self.other_processes(daemon);
+        processes.push(daemon);
+        Ok(Usage::of(&processes, data))
     }
 
     /// Like [`Host::read_file_from`], but reads at most `most_bytes`.

@@ -13,6 +13,7 @@ mod placeholders;
 pub mod proc;
 mod process;
 mod text_files;
+mod usage;
 
 pub use commands::{
     CommandLine, Commands, Failpoint, FailpointCommands, MembershipCommands, NodeCommand,
@@ -29,3 +30,4 @@ pub use network::{Firewall, SharedNetwork};
 pub use placeholders::{escape, expand, variables_in};
 pub use process::{ProcessIdentity, ProcessState, Signal};
 pub use text_files::{FileSearch, TextFile};
+pub use usage::Usage;

@@ -68,8 +68,8 @@ impl Format {
     /// Returns the version that this Labrys writes.
     pub const fn version(self) -> u32 {
         match self {
-            Format::Run => 6,
-            Format::Verdict => 4,
+            Format::Run => 7,
+            Format::Verdict => 5,
             Format::Gate => 4,
             Format::Progress => 5,
             Format::Journal => 5,

@@ -9,14 +9,15 @@ use anyhow::{Result, anyhow};
 use labrys_checker::transactions::Counterexample;
 use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_checker::{Budget, CheckSpec, Checker, Context, Isolation, Question};
-use labrys_history::{History, ReadError, ReadReport};
+use labrys_history::{Format, History, ReadError, ReadReport};
 use labrys_sanitize::text;
 
 use crate::allocator::in_use_bytes;
 use crate::arguments::{command, files_argument, name_of, quoted};
 use crate::error::{Error, usage};
-use crate::files::{Found, FromRun, Origin};
+use crate::files::{Found, FromRun, Origin, StoredRun};
 use crate::infer::Suspect;
+use crate::long_run::{PartFiles, PartsCheck};
 use crate::parts::possible_parts;
 use crate::read::{Parsed, Refused, budget, memory_limit_bytes, read};
 use crate::refusal::{self, UnknownFields};
@@ -60,14 +61,25 @@ pub enum Content {
 }
 
 impl Check<'_> {
-    /// Reads and checks a history. `on_read` is called between the two.
+    /// Reads and checks a history. `on_read` is called between the two. For a long run,
+    /// `on_part` is called instead, with the number of each part and of all.
     ///
     /// # Errors
     /// A usage error if the history is refused, and an [undecided](Error::Undecided) one if it
     /// exceeds a limit.
-    pub fn history(&self, found: &Found, on_read: impl FnOnce(&ReadReport)) -> Result<Content> {
+    pub fn history(
+        &self,
+        found: &Found,
+        on_read: impl FnOnce(&ReadReport),
+        on_part: impl Fn(u32, u32),
+    ) -> Result<Content> {
         let mut spec = (self.spec)(found.stored_spec().map_err(usage)?);
         spec.read.part = found.part().or(spec.read.part);
+        if let Origin::Labrys(run) = &found.origin
+            && let Some(files) = run.parts()
+        {
+            return self.long_run(found, run, files, &spec, on_part);
+        }
         let started = Instant::now();
         let Parsed { report: mut read, input } = match read(found, &spec)? {
             Ok(read) => read,
@@ -115,6 +127,48 @@ impl Check<'_> {
         let _notation = read.history.notation().enter();
         verdict.set_files(&files_argument(paths));
         Ok(Content::Checked(Box::new(Checked { read, verdict })))
+    }
+
+    fn long_run(
+        &self,
+        found: &Found,
+        run: &StoredRun,
+        files: PartFiles,
+        spec: &CheckSpec,
+        on_part: impl Fn(u32, u32),
+    ) -> Result<Content> {
+        if spec.read.part.is_some() || self.linearization {
+            return Err(usage(anyhow!(
+                "{}: the parts of a long run are checked together, and not kept. Remove --part \
+                 and --linearization",
+                found.name()
+            )));
+        }
+        let mut check = PartsCheck::new(files.clone(), spec.clone(), self.own_checkers);
+        let count = files.count();
+        while check.checked() < count {
+            on_part(check.checked() + 1, count + 1);
+            check.check_next();
+        }
+        on_part(count + 1, count + 1);
+        let mut last = ReadReport {
+            history: History::default(),
+            warnings: Vec::new(),
+            format: Format::JsonLines,
+            version: labrys_history::VERSION,
+            lines_are_events: false,
+        };
+        if run.history().metadata().is_ok_and(|file| file.len() > 0) {
+            last = match read(found, spec)? {
+                Ok(parsed) => ReadReport { lines_are_events: false, ..parsed.report },
+                Err(refused) => return self.parts_or_refusal(&refused, found, spec),
+            };
+        }
+        let (verdict, history) = check
+            .finish(last.history)
+            .map_err(|error| usage(anyhow!("{}: {error}", found.name())))?;
+        let verdict = run.verdict_of_whole(verdict).map_err(usage)?;
+        Ok(Content::Checked(Box::new(Checked { read: ReadReport { history, ..last }, verdict })))
     }
 
     fn parts_or_refusal(
@@ -191,8 +245,8 @@ impl Checked {
         let started = Instant::now();
         let clock = || started.elapsed();
         let left_bytes = memory_limit_bytes(&self.verdict.spec).saturating_sub(in_use_bytes());
-        // Another check may need several times the memory of the history.
-        if left_bytes < 4 * in_use_bytes() {
+        // Another check may need several times the memory of the history, and all of it.
+        if left_bytes < 4 * in_use_bytes() || self.verdict.long_run.is_some() {
             return Vec::new();
         }
         let budget = Budget::unlimited()

@@ -71,6 +71,12 @@ impl Question {
         spec: &CheckSpec,
         context: &Context<'_>,
     ) -> Result<Verdict, CheckError> {
+        if context.earlier.is_none() && is_part_of_long_run(history) {
+            return usage(
+                "this is only a part of a long run's history, which reads keys that earlier parts \
+                 have written. Check the run's directory",
+            );
+        }
         let context = &context_for(spec, context);
         let rewritten = &*rewrite::under(history, spec);
         let initial = self.initial_under(history, rewritten, spec)?;
@@ -184,6 +190,13 @@ fn check_without_clients(
 #[must_use]
 pub fn is_run(history: &History, spec: &CheckSpec) -> bool {
     spec.run.is_some() || history.named(Process::OBSERVER).any(EventRef::marks_run)
+}
+
+/// The parts of a long run are one history if they are joined, and then no index is missing.
+fn is_part_of_long_run(history: &History) -> bool {
+    let events = history.events();
+    events.last().is_some_and(|last| last.index >= events.len() as u64)
+        && observations(history).any(|(_, seen)| matches!(seen, Observation::PartBegan { .. }))
 }
 
 fn has_operations(history: &History) -> bool {

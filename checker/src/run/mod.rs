@@ -2,7 +2,9 @@
 
 pub mod availability;
 pub mod coverage;
+mod earlier;
 pub mod invariants;
 pub mod nodes;
 pub(crate) mod simulator_gap;
 pub mod statistics;
+pub(crate) mod usage;

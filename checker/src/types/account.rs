@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::types::outage_table::{LongestOutage, OutageTable};
+use crate::types::usage::Growth;
 use crate::types::verdict::UnknownKind;
 
 /// What a run tested, and what it did not.
@@ -47,6 +48,9 @@ pub struct Coverage {
     /// The trials that the run has made, and the others that there are.
     #[serde(default, skip_serializing_if = "TrialCoverage::is_empty")]
     pub trials: TrialCoverage,
+    /// The resources of nodes that have grown steadily.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub growth: Vec<Growth>,
     /// What the run did not test. The gaps that keep it from being valid come first.
     pub gaps: Vec<Gap>,
 }
@@ -147,6 +151,15 @@ pub struct Tally {
     pub succeeded: u64,
     /// The nodes that served the successful ones.
     pub nodes: BTreeSet<String>,
+}
+
+impl Tally {
+    /// Adds the operations of `other`.
+    pub(crate) fn add(&mut self, other: Tally) {
+        self.attempts += other.attempts;
+        self.succeeded += other.succeeded;
+        self.nodes.extend(other.nodes);
+    }
 }
 
 /// The faults of one family.

@@ -7,6 +7,7 @@ pub use labrys_search::Algorithm;
 use labrys_search::budget::Budget;
 use thiserror::Error;
 
+use crate::types::earlier::Earlier;
 use crate::types::model::{ModelChoiceError, ModelError};
 use crate::types::verdict::CheckVerdict;
 
@@ -30,6 +31,12 @@ pub trait Checker: Send + Sync {
     /// Returns whether this is a user's checker that judges when operations happened, and so may
     /// have no use for their results.
     fn judges_timing(&self) -> bool {
+        false
+    }
+
+    /// Returns whether this is a user's checker that may rely on all operations of a run, and on
+    /// its final reads.
+    fn needs_whole_history(&self) -> bool {
         false
     }
 
@@ -59,6 +66,8 @@ pub struct Context<'a> {
     /// Whether the test ran to its end, if something besides the history says so.
     /// [`crate::CheckSpec::finished`] overrides it.
     pub finished: Option<bool>,
+    /// What came before, if the history has only one part of a long run's operations.
+    pub earlier: Option<&'a Earlier>,
 }
 
 /// The history cannot be checked as requested. This is a usage error (exit code 254), not a

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::account::TrialCoverage;
 use super::lasting::{LastingFault, Promise};
+use super::usage::Resource;
 use super::violation::ViolationId;
 use serde_json::{Value as Json, json};
 
@@ -146,6 +147,13 @@ pub enum Observation {
     AllReady,
     /// For the last `age_ms`, the machine of the harness had far more work than CPUs.
     Overloaded { age_ms: u64 },
+    /// How much of each resource the node uses now.
+    Usage { node: String, amounts: BTreeMap<Resource, u64> },
+    /// The first event of a part of a long run, but the first. The keys below `first_key` are
+    /// retired, and are only read from now on.
+    PartBegan { part: u32, first_key: i64 },
+    /// All operations on the keys of this part have ended. Each key is now read once more.
+    KeysRetired,
     /// The result of a liveness check after recovery.
     Liveness { passed: bool, what: String },
     /// The end of the wait for recovery, which took `after_ms`. If the system has not recovered,

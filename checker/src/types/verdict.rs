@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::types::account::{Coverage, Gap};
 pub use crate::types::anomaly::Anomaly;
 pub use crate::types::figures::Figures;
+use crate::types::long_run::LongRun;
 use crate::types::spec::CheckSpec;
 pub use crate::types::validity::{UnknownKind, Validity};
 
@@ -40,6 +41,10 @@ pub struct Verdict {
     /// What a run of Labrys tested, and what it did not. Absent for other histories.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub coverage: Option<Coverage>,
+    /// Present if the run was checked in parts. The statistics of the checks are then those of one
+    /// part.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub long_run: Option<LongRun>,
     /// What was not checked, one sentence each. A run has these among the gaps of its `coverage`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_checked: Vec<String>,
@@ -72,7 +77,7 @@ impl Reading {
 
 impl Verdict {
     /// The version written by this release.
-    pub const SCHEMA: u32 = 4;
+    pub const SCHEMA: u32 = 5;
 
     /// Combines the verdicts of several checkers.
     #[must_use]
@@ -85,6 +90,7 @@ impl Verdict {
             spec: CheckSpec::default(),
             assumptions: Vec::new(),
             coverage: None,
+            long_run: None,
             not_checked: Vec::new(),
             readings: Vec::new(),
         }

@@ -15,7 +15,7 @@ use labrys_checker::verdict::{UnknownKind, Verdict};
 use labrys_checker::violation::ViolationId;
 use labrys_history::{History, ReadError, ReadOptions, read_history};
 use labrys_import::memory::memory_budget_bytes;
-use labrys_import::{FollowUp, StoredRun, Writer};
+use labrys_import::{FollowUp, PartFiles, StoredRun, Writer};
 use labrys_seed::Seed;
 
 use crate::output::{self, Content};
@@ -107,6 +107,19 @@ files! { run =>
     logs: "logs";
     /// A directory for each node.
     nodes: "nodes";
+}
+
+fn read(file: &Path) -> Result<History> {
+    // All of the machine's, since a run has no option that could raise this.
+    let memory_limit_bytes = Some(memory_budget_bytes().saturating_mul(2));
+    let options = ReadOptions { memory_limit_bytes, ..ReadOptions::default() };
+    match read_history(file, &options) {
+        Err(error @ ReadError::TooLarge { .. }) => {
+            let message = format!("{error} of `labrys check`, on a machine with more memory");
+            Err(labrys_import::Error::Undecided(UnknownKind::Limit, message).into())
+        }
+        read => Ok(read?.history),
+    }
 }
 
 /// Maximum number of runs with the same seed that start in the same second. It only bounds the
@@ -386,9 +399,16 @@ impl RunDirectory {
     /// Masks the secrets in the files at or below `path`. The history has been masked as it was
     /// written, and the configuration files and the nemesis's journal have placeholders.
     pub fn mask_secrets(&self, path: &Path) -> Result<()> {
-        let concealed = [self.history(), self.config(), self.campaign(), self.nemesis_journal()];
+        let parts = self.parts();
+        let concealed = [
+            self.history(),
+            parts.outline(),
+            self.config(),
+            self.campaign(),
+            self.nemesis_journal(),
+        ];
         let masked = labrys_sanitize::secrets::mask_files(path, |file| {
-            concealed.iter().any(|other| other == file)
+            concealed.iter().any(|other| other == file) || file.starts_with(parts.directory())
         });
         masked.context("secrets may remain in the run directory")
     }
@@ -409,23 +429,35 @@ impl RunDirectory {
         }
     }
 
+    /// Returns the files of the finished parts, which only a long run has.
+    pub fn parts(&self) -> PartFiles {
+        PartFiles::of_run(&self.run)
+    }
+
+    /// Returns whether the run has more than one part.
+    pub fn is_long(&self) -> bool {
+        self.parts().count() > 0
+    }
+
     /// Returns whether the run has recorded anything.
     pub fn has_history(&self) -> bool {
-        self.history().metadata().is_ok_and(|file| file.len() > 0)
+        self.history().metadata().is_ok_and(|file| file.len() > 0) || self.is_long()
+    }
+
+    /// Reads the history. Of a long run, it reads the [outline](PartFiles::outline), or the last
+    /// part until there is one.
+    pub fn read_history(&self) -> Result<History> {
+        let outline = self.parts().outline();
+        if outline.exists() { read(&outline) } else { self.read_last_part() }
     }
 
     /// Reads `history.jsonl`.
-    pub fn read_history(&self) -> Result<History> {
-        // All of the machine's, since a run has no option that could raise this.
-        let memory_limit_bytes = Some(memory_budget_bytes().saturating_mul(2));
-        let options = ReadOptions { memory_limit_bytes, ..ReadOptions::default() };
-        match read_history(self.history(), &options) {
-            Err(error @ ReadError::TooLarge { .. }) => {
-                let message = format!("{error} of `labrys check`, on a machine with more memory");
-                Err(labrys_import::Error::Undecided(UnknownKind::Limit, message).into())
-            }
-            read => Ok(read?.history),
+    pub fn read_last_part(&self) -> Result<History> {
+        // A run may be killed between two files.
+        if self.is_long() && !self.history().metadata().is_ok_and(|file| file.len() > 0) {
+            return Ok(History::default());
         }
+        read(&self.history())
     }
 
     /// Returns whether there is a verdict to read. There is none if the run was killed before its

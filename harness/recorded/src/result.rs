@@ -8,7 +8,6 @@ use labrys_checker::verdict::{CheckVerdict, Evidence, UnknownKind, Validity, Ver
 use labrys_checker::violation::{Violation, ViolationId};
 use labrys_config::TestConfig;
 use labrys_config::error::{ErrorKind, chain};
-use labrys_config::files::from_here;
 use labrys_config::inventory::Obstacle;
 use labrys_config::run_directory::RunDirectory;
 use labrys_history::History;
@@ -532,8 +531,10 @@ pub fn evidence(run_directory: &Path, violation: &ViolationId) -> Option<String>
     let directory = RunDirectory::open(run_directory).ok()?;
     let verdict = directory.read_verdict().ok()?;
     let history = directory.read_history().ok()?;
-    let run =
-        RunDescription { history: from_here(directory.history()), ..RunDescription::default() };
+    let run = RunDescription {
+        history: crate::runs::cited_history(&directory),
+        ..RunDescription::default()
+    };
     let (_, evidence) = violations(&verdict).find(|(id, _)| id == violation)?;
     Some(ci::evidence(evidence, &Inputs { history: &history, verdict: &verdict, run: &run }))
 }

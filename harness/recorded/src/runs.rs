@@ -118,7 +118,7 @@ pub fn describe(config: &TestConfig, directory: &RunDirectory) -> RunDescription
         |value: &toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease");
     RunDescription {
-        history: from_here(directory.history()),
+        history: cited_history(directory),
         started: directory.started(),
         story: read_json(&directory.story()),
         violations: violations::of_run(config, directory),
@@ -130,6 +130,11 @@ pub fn describe(config: &TestConfig, directory: &RunDirectory) -> RunDescription
         ],
         ..describe_config(config)
     }
+}
+
+/// Returns the file whose lines the reports cite. A long run has no single one.
+pub(crate) fn cited_history(directory: &RunDirectory) -> String {
+    if directory.is_long() { String::new() } else { from_here(directory.history()) }
 }
 
 /// Returns what the configuration alone says about a run.

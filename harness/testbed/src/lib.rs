@@ -46,6 +46,7 @@ pub use netns::{HARNESS_ADDRESS, LocalTestbed, NetnsTestbedConfig, OBSERVER_ADDR
 pub use node::TestbedNode;
 pub use ssh::{
     Healing, LocalFiles, RemotePrograms, SYSTEM_DIRECTORY, SshRequest, SshTestbed,
-    SshTestbedConfig, Upload, UploadFile, broken_tunnels, heal_machines, route_through_ssh,
+    SshTestbedConfig, Upload, UploadFile, awaited_machines, broken_tunnels, discover,
+    heal_machines, route_through_ssh,
 };
 pub use testbed::{AttachedTestbed, Injectors, Testbed, remove_data};

@@ -146,6 +146,11 @@ pub(crate) fn overview(facts: &Facts<'_>) -> Html {
     let errors = crate::coverage::excused_errors(facts);
     lines.extend(errors.iter().map(|error| format!("excused {error}")));
     lines.extend(crate::coverage::late_passes(facts));
+    lines.extend(crate::usage::growth(facts).iter().map(|what| format!("grows steadily: {what}")));
+    lines.extend(facts.inputs.verdict.long_run.iter().map(|run| {
+        let size = crate::long_run::size(run);
+        format!("checked in {size}. The timeline has the last part, and the operations around each violation")
+    }));
     html! {
         ul.tiles {
             (tile(

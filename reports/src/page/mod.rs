@@ -60,7 +60,7 @@ pub(crate) fn html(facts: &Facts<'_>, pictures: &Rendered) -> String {
     let body = html! {
         body class=(validity.name()) data-timeline="not started" {
             (head::header(facts))
-            (navigation(facts, &logs))
+            (navigation(facts, &logs, pictures))
             main {
                 @if let Some((cause, svg)) = run.cause.as_ref().zip(pictures.cause_svg.as_ref()) {
                     (cause.section(svg))
@@ -76,6 +76,9 @@ pub(crate) fn html(facts: &Facts<'_>, pictures: &Rendered) -> String {
                 @if is_explained { (summary) }
                 (sections::faults(facts))
                 (sections::plot(facts, "latency", "Latency", &pictures.latency_svg))
+                @if let Some(svg) = &pictures.usage_svg {
+                    (sections::plot(facts, "usage", "What the nodes use", svg))
+                }
                 @if let Some(svg) = &pictures.clock_svg {
                     (sections::plot(facts, "clock", "Clocks", svg))
                 }
@@ -118,7 +121,7 @@ pub(crate) fn badge(validity: Validity) -> Html {
     html! { span.badge.(validity.name()) { (summary::word(validity)) } }
 }
 
-fn navigation(facts: &Facts<'_>, logs: &Logs<'_>) -> Html {
+fn navigation(facts: &Facts<'_>, logs: &Logs<'_>, pictures: &Rendered) -> Html {
     let explained = explanation::is_needed(facts);
     html! {
         nav aria-label="Sections" {
@@ -135,6 +138,7 @@ fn navigation(facts: &Facts<'_>, logs: &Logs<'_>) -> Html {
             @if sections::longest_outage(facts).is_some() { a href="#outages" { "Outages" } }
             @if !facts.faults.is_empty() { a href="#faults" { "Faults" } }
             a href="#latency" { "Latency" }
+            @if pictures.usage_svg.is_some() { a href="#usage" { "Usage" } }
             @if !facts.keys.is_empty() { a href="#keys" { "Keys" } }
             @if sections::has_observations(facts) { a href="#observer" { "Observations" } }
             @if !facts.inputs.run.configuration.is_empty() {

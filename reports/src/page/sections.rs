@@ -103,14 +103,17 @@ fn functions(facts: &Facts<'_>) -> Html {
         };
     html! {
         table {
-            caption { "Operation counts, and latency of successful operations" }
+            caption {
+                "Operation counts, and latency of successful operations"
+                @if facts.inputs.verdict.long_run.is_some() { ", of those in the timeline" }
+            }
             (head(&["function", "ok", "fail", "info", "median", "p99", "max"]))
             tbody {
                 @for (name, f) in &facts.functions {
                     (row(name, f.outcomes, measured.then_some(&f.latency_us)))
                 }
             }
-            @if facts.functions.len() > 1 { tfoot { (row("all", facts.outcomes(), None)) } }
+            @if facts.functions.len() > 1 { tfoot { (row("all", facts.outcomes_in_history(), None)) } }
             @if facts.functions.is_empty() { tbody { tr { td colspan="7" { "No operations." } } } }
         }
     }

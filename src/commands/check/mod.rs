@@ -16,6 +16,7 @@ use labrys_checker::CheckSpec;
 use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_config::error::ErrorKind;
 use labrys_config::files::write_file;
+use labrys_history::ReadReport;
 use labrys_import::allocator::confine;
 use labrys_import::{
     Check, Checked, Content, Found, Histories, command, files_argument, find, hard_limit_bytes,
@@ -272,11 +273,15 @@ impl Session<'_, '_> {
         let mut warnings = Vec::new();
         let checked = with_spinner(found.name(), |spinner| {
             self.confined(step, &format!("{}: reading and checking it", found.name()), || {
-                self.check.history(found, |read| {
+                let on_read = |read: &ReadReport| {
                     warnings.extend(read.warnings.iter().map(labrys_sanitize::text::line));
                     let count = read.history.each_operation().len();
                     spinner.set_message(format!("checking {count} operations"));
-                })
+                };
+                let on_part = |number, count| {
+                    spinner.set_message(format!("checking part {number} of {count}"))
+                };
+                self.check.history(found, on_read, on_part)
             })
         });
         if is_alone {
@@ -342,7 +347,10 @@ fn show(
     let _notation = history.notation().enter();
     finished.code = exit::of(verdict.validity);
     let row = &mut finished.row;
-    row.operations = history.each_operation().len();
+    row.operations = match &verdict.long_run {
+        Some(run) => run.outcomes().iter().sum::<u64>() as usize,
+        None => history.each_operation().len(),
+    };
     let run = RunDescription {
         history: if read.lines_are_events { row.file.clone() } else { String::new() },
         name: found.name(),

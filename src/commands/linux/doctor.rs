@@ -17,7 +17,7 @@ use crate::output::print_json;
 const NOTE: &str = "\
 Examples:
   labrys doctor                          check this machine
-  labrys doctor --hosts hosts.toml       check other machines, for labrys test --testbed ssh
+  labrys doctor --hosts n1,n2,n3         check other machines, as ssh knows them
 
 Local probes run in temporary namespaces and change nothing.
 Exit codes: 0 `labrys test` can run, 255 it cannot.";
@@ -30,7 +30,7 @@ pub struct Arguments {
     out: PathBuf,
     /// Machines to check instead of this one, as before each run of `labrys test --testbed ssh` or
     /// `--attach`
-    #[arg(long, value_name = "HOSTS.TOML")]
+    #[arg(long, value_name = "NAMES|FILE", value_parser = Inventory::of_argument)]
     hosts: Option<Inventory>,
     /// System whose programs and ports are checked [default: labrys-store]
     #[arg(long, value_name = "NAME|PATH")]
@@ -47,8 +47,9 @@ pub fn run(arguments: &Arguments) -> Outcome {
     .map_err(Failure::usage)?;
     let report_here =
         |diagnosis: Diagnosis| report(&diagnosis, arguments.json, "labrys test", "this machine");
-    if let Some(inventory) = &arguments.hosts {
-        return examine_machines(inventory, arguments);
+    if let Some(mut inventory) = arguments.hosts.clone() {
+        super::machines::discover(&mut inventory)?;
+        return examine_machines(&inventory, arguments);
     }
     match namespaces::enter() {
         Ok(Entered::Inside(namespaces)) => {

@@ -7,6 +7,7 @@ pub mod gate;
 pub mod heal;
 pub mod help;
 pub mod inspect;
+mod machines;
 mod own_test;
 pub mod processes;
 pub mod progress;

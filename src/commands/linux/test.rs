@@ -109,9 +109,9 @@ impl RunArguments {
         Pipeline::run(&self.outputs, |pipeline| {
             let file = self.campaign.as_ref().map(|path| CampaignFile::read(path, &progress::tell));
             let file = file.transpose().map_err(Failure::of)?;
-            let options =
-                self.sources(file.as_ref()).and_then(|(given, campaign)| merge(given, campaign));
-            execute(options.map_err(Failure::usage)?, self, file.as_ref(), pipeline)
+            let (mut given, campaign) = self.sources(file.as_ref()).map_err(Failure::usage)?;
+            given.hosts.iter_mut().try_for_each(super::machines::discover)?;
+            execute(merge(given, campaign).map_err(Failure::usage)?, self, file.as_ref(), pipeline)
         })
     }
 }
@@ -122,7 +122,8 @@ pub fn run(arguments: &Arguments) -> Outcome {
             (given.testbed, given.hosts) = (Some(TestbedKind::Attached), Some(hosts.clone()));
         }
         // `labrys sim` replays a simulated run. This command tries its faults on real nodes.
-        if campaign.as_ref().is_some_and(|campaign| campaign.testbed == Some(TestbedKind::Sim)) {
+        let is_simulated = |campaign: &TestOptions| campaign.testbed == Some(TestbedKind::Sim);
+        if campaign.as_ref().is_some_and(is_simulated) && given.hosts.is_none() {
             given.testbed.get_or_insert_default();
         }
         chosen(given, campaign)

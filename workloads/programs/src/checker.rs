@@ -116,6 +116,10 @@ impl Checker for ProgramChecker {
         self.1 == Capability::Step && !self.0.hello.include.contains(&Include::Failed)
     }
 
+    fn needs_whole_history(&self) -> bool {
+        self.1 == Capability::Check
+    }
+
     fn judges_timing(&self) -> bool {
         let asked = |part| self.0.hello.include.contains(part);
         self.1 == Capability::Check && (asked(&Include::Faults) || asked(&Include::Observations))

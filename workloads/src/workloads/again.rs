@@ -30,14 +30,15 @@ impl Kinds {
 /// has succeeded.
 pub(super) struct Again {
     is_success: fn(&Event) -> bool,
-    of_main_phase: Kinds,
+    /// `None` if they are not known.
+    of_main_phase: Option<Kinds>,
     tried: BTreeSet<String>,
     succeeded: BTreeSet<String>,
     taken: u64,
 }
 
 impl Again {
-    pub fn new(of_main_phase: Kinds, is_success: fn(&Event) -> bool) -> Again {
+    pub fn new(of_main_phase: Option<Kinds>, is_success: fn(&Event) -> bool) -> Again {
         Again {
             is_success,
             of_main_phase,
@@ -51,7 +52,7 @@ impl Again {
 impl Bound for Again {
     fn peek(&mut self, context: &Context<'_>, inner: &mut impl Generator) -> Peek {
         let has_tried_enough = self.taken >= OPERATIONS_FOR_RARE_KINDS
-            || self.of_main_phase.lock().is_subset(&self.tried);
+            || self.of_main_phase.as_ref().is_some_and(|kinds| kinds.lock().is_subset(&self.tried));
         if has_tried_enough && self.tried.is_subset(&self.succeeded) {
             Peek::Exhausted
         } else {

@@ -17,7 +17,7 @@ use labrys_history::{Event, EventKind, Value};
 use labrys_seed::{Rng, Seed};
 use rand::RngExt as _;
 
-use super::{Workload, WorkloadOptions, used_keys};
+use super::{Workload, WorkloadOptions};
 use crate::Op;
 use crate::generator::{
     BoxGenerator, Context, Generator, GeneratorExt, Invocation, Next, assign, concurrent_keys,
@@ -65,7 +65,7 @@ pub(crate) fn build(options: &WorkloadOptions) -> Workload {
             now_ns >= *deadline_ns.get_or_init(|| now_ns.saturating_add(recovery_ns))
         })
     };
-    options.workload(logs, concurrent_keys(1, used_keys(Arc::clone(&keys)), read_all).boxed())
+    options.workload(logs, concurrent_keys(1, options.used_keys(&keys), read_all).boxed())
 }
 
 /// Produces a last record, and fetches all records up to it.

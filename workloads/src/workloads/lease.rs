@@ -33,7 +33,7 @@ use labrys_history::{Event, EventKind, Process, Value};
 use labrys_seed::{Rng, Seed};
 use rand::RngExt as _;
 
-use super::{Round, Workload, WorkloadOptions, used_keys};
+use super::{Round, Workload, WorkloadOptions};
 use crate::Op;
 use crate::generator::{
     BoxGenerator, Context, Generator, GeneratorExt, Invocation, Next, Peek, assign,
@@ -113,8 +113,7 @@ pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let lifecycles = options.on_keys(NAME, &used, move |_, seed, round| {
         Lifecycle::new(seed, min_ttl_ms, round).boxed()
     });
-    let expiries =
-        concurrent_keys(1, used_keys(Arc::clone(&used)), move |_| await_expiry(min_ttl_ms));
+    let expiries = concurrent_keys(1, options.used_keys(&used), move |_| await_expiry(min_ttl_ms));
     let expiries = expiries.time_limit(Duration::from_millis(3 * min_ttl_ms + WATCHED_MS));
     options.workload(
         lifecycles,

@@ -11,6 +11,7 @@ pub mod lease;
 pub mod lock;
 mod old_keys;
 mod outages;
+pub mod parts;
 pub mod register;
 mod restarts;
 pub mod sessions;
@@ -32,6 +33,7 @@ use thiserror::Error;
 
 use self::again::{Again, Kinds};
 use self::old_keys::Update;
+use self::parts::Division;
 use crate::Op;
 use crate::generator::{
     Bounded, BoxGenerator, GeneratorExt, clients as on_clients, concurrent_keys, from_iter,
@@ -50,6 +52,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: register::build,
         weaker: None,
         probe: |key| register::read().on_key(key),
+        division: Division::ByKeys(|_, key| register::read().on_key(key)),
     },
     WorkloadEntry {
         name: lease::NAME,
@@ -60,6 +63,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: lease::build,
         weaker: None,
         probe: |key| register::read().on_key(key),
+        division: Division::None,
     },
     WorkloadEntry {
         name: transactions::LIST_APPEND,
@@ -72,7 +76,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         sensitivity: Sensitivity::LossAndOrder,
         build: transactions::list_append,
         weaker: None,
-        probe: |key| transactions::transaction(&[transactions::TransactionStep::read(key)]),
+        probe: transactions::read,
+        division: Division::ByKeys(|_, key| transactions::read(key)),
     },
     WorkloadEntry {
         name: transactions::RW_REGISTER,
@@ -82,7 +87,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         sensitivity: Sensitivity::Other,
         build: transactions::rw_register,
         weaker: None,
-        probe: |key| transactions::transaction(&[transactions::TransactionStep::read(key)]),
+        probe: transactions::read,
+        division: Division::ByKeys(|_, key| transactions::read(key)),
     },
     WorkloadEntry {
         name: lock::NAME,
@@ -93,6 +99,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: lock::build,
         weaker: None,
         probe: |key| register::read().on_key(key),
+        division: Division::ByKeys(|_, key| register::read().on_key(key)),
     },
     WorkloadEntry {
         name: watch::NAME,
@@ -104,6 +111,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: watch::build,
         weaker: None,
         probe: |key| Op::new("poll", Value::Nil).on_key(key),
+        division: Division::None,
     },
     WorkloadEntry {
         name: additions::SET,
@@ -114,6 +122,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: additions::set,
         weaker: Some((ModelId::SetFull, eventual::set)),
         probe: |key| additions::read_set().on_key(key),
+        division: Division::ByKeys(|_, key| additions::read_set().on_key(key)),
     },
     WorkloadEntry {
         name: additions::COUNTER,
@@ -124,6 +133,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: additions::counter,
         weaker: Some((ModelId::EventualCounter, eventual::counter)),
         probe: |key| additions::read_counter().on_key(key),
+        division: Division::ByKeys(|_, key| additions::read_counter().on_key(key)),
     },
     WorkloadEntry {
         name: bank::NAME,
@@ -134,6 +144,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: bank::build,
         weaker: None,
         probe: |key| bank::read(0).on_key(key),
+        division: Division::ByKeys(|options, key| bank::read_under(options).on_key(key)),
     },
     WorkloadEntry {
         name: additions::QUEUE,
@@ -144,6 +155,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: additions::queue,
         weaker: Some((ModelId::TotalQueue, eventual::queue)),
         probe: |key| additions::dequeue().on_key(key),
+        division: Division::None,
     },
     WorkloadEntry {
         name: sessions::NAME,
@@ -154,6 +166,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: sessions::build,
         weaker: None,
         probe: |key| register::read().on_key(key),
+        division: Division::ByKeys(|_, key| register::read().on_key(key)),
     },
     WorkloadEntry {
         name: additions::IDS,
@@ -164,6 +177,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: additions::ids,
         weaker: None,
         probe: |key| additions::generate().on_key(key),
+        division: Division::ByResults,
     },
     WorkloadEntry {
         name: write_skew::NAME,
@@ -174,6 +188,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: write_skew::build,
         weaker: None,
         probe: |key| write_skew::insertion(1).on_key(key),
+        division: Division::None,
     },
     WorkloadEntry {
         name: kafka::NAME,
@@ -185,6 +200,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: kafka::build,
         weaker: None,
         probe: |key| kafka::fetch(0).on_key(key),
+        division: Division::None,
     },
     WorkloadEntry {
         name: conditional::NAME,
@@ -195,6 +211,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: conditional::build,
         weaker: None,
         probe: |key| conditional::get().on_key(key),
+        division: Division::ByKeys(|_, key| conditional::get().on_key(key)),
     },
 ];
 
@@ -221,6 +238,20 @@ pub struct Workload {
     /// The final reads. They are retried until none has succeeded for
     /// [`WorkloadOptions::recovery_ms`].
     pub final_generator: BoxGenerator,
+}
+
+impl Workload {
+    /// Returns the workload of a run without clients.
+    pub fn none() -> Workload {
+        let nothing = || on_clients(from_iter([])).boxed();
+        Workload {
+            generator: nothing(),
+            prolonged: nothing(),
+            again: nothing(),
+            old_keys: nothing(),
+            final_generator: nothing(),
+        }
+    }
 }
 
 /// The most operations per second of [`Workload::prolonged`]. About a third are writes of healthy
@@ -287,6 +318,9 @@ pub struct WorkloadOptions {
     /// an operation whose keys cannot be moved.
     #[serde(skip)]
     pub moves_keys: bool,
+    /// The first key, if this is a later part of a long run.
+    #[serde(skip)]
+    pub first_key: Option<i64>,
 }
 
 impl Default for WorkloadOptions {
@@ -307,6 +341,7 @@ impl Default for WorkloadOptions {
             recovery_ms: 30_000,
             model: String::new(),
             moves_keys: false,
+            first_key: None,
         }
     }
 }
@@ -367,7 +402,9 @@ impl WorkloadOptions {
         let rate = self.rate_per_second.unwrap_or(f64::MAX);
         let prolonged = paced(shared.boxed(), Some(rate.min(PROLONGED_RATE)));
         let again = paced(operations(Round::Again), Some(rate.clamp(AGAIN_RATES.0, AGAIN_RATES.1)));
-        let again = Bounded(again, Again::new(kinds.clone(), is_success));
+        // A later part may be too short to have tried each kind.
+        let known_kinds = self.first_key.is_none().then(|| kinds.clone());
+        let again = Bounded(again, Again::new(known_kinds, is_success));
         let recorded = |generator: BoxGenerator| {
             let kinds = kinds.clone();
             on_clients(generator.inspect(move |event| kinds.record(event))).boxed()
@@ -389,8 +426,24 @@ impl WorkloadOptions {
         operations: impl Fn(&Value, Seed, Round) -> BoxGenerator + Clone + Send + 'static,
         last: impl Fn(&Value) -> Op + Send + 'static,
     ) -> Workload {
-        let used = Arc::default();
+        let used = self.key_counter();
         self.workload(self.on_keys(name, &used, operations), self.final_reads(&used, last))
+    }
+
+    /// Returns a counter that has the next key to use.
+    pub(crate) fn key_counter(&self) -> Arc<AtomicI64> {
+        Arc::new(AtomicI64::new(self.first_key.unwrap_or(0)))
+    }
+
+    /// Iterates over the keys before the one in `used`. That is read at each step, so it may still
+    /// grow after this call.
+    pub(crate) fn used_keys(
+        &self,
+        used: &Arc<AtomicI64>,
+    ) -> impl Iterator<Item = Value> + Send + use<> {
+        let used = Arc::clone(used);
+        let keys = self.first_key.unwrap_or(0)..;
+        keys.take_while(move |key| *key < used.load(Ordering::SeqCst)).map(Value::Int)
     }
 
     /// Returns the generators of a workload over the independent keys 0, 1, 2, … Each key runs
@@ -421,14 +474,14 @@ impl WorkloadOptions {
         }
     }
 
-    /// Returns a generator that runs `last` on each key in `0..used`, with retries. `used` is read
+    /// Returns a generator that runs `last` on each used key, with retries. `used` is read
     /// only when the generator runs, so it may still grow after this call.
     pub(crate) fn final_reads(
         &self,
         used: &Arc<AtomicI64>,
         last: impl Fn(&Value) -> Op + Send + 'static,
     ) -> BoxGenerator {
-        let reads = used_keys(Arc::clone(used)).map(move |key| last(&key).on_key(key));
+        let reads = self.used_keys(used).map(move |key| last(&key).on_key(key));
         with_retries(reads).patience(self.recovery()).boxed()
     }
 
@@ -482,12 +535,6 @@ impl WorkloadOptions {
     }
 }
 
-/// Iterates over the keys `0..used`. `used` is read at each step, so it may still grow after this
-/// call.
-pub(crate) fn used_keys(used: Arc<AtomicI64>) -> impl Iterator<Item = Value> + Send {
-    (0..).take_while(move |key| *key < used.load(Ordering::SeqCst)).map(Value::Int)
-}
-
 /// Maximum number of client threads. It only catches mistakes: one machine cannot drive this many.
 const MAX_CONCURRENCY: usize = 100_000;
 
@@ -537,6 +584,8 @@ pub struct WorkloadEntry {
     /// Returns an operation on the given key. The harness sends it to find out whether a node is
     /// ready to serve clients.
     pub probe: fn(Value) -> Op,
+    /// How a long run of it is divided into parts.
+    pub division: Division,
 }
 
 impl WorkloadEntry {
@@ -544,6 +593,13 @@ impl WorkloadEntry {
     /// that supports `register` also supports `sessions`.
     pub fn clients(&self) -> &'static str {
         if self.name == sessions::NAME { register::NAME } else { self.name }
+    }
+
+    /// Builds the variant of the workload that validated `options` ask for.
+    pub fn build_under(&self, options: &WorkloadOptions) -> Workload {
+        let weaker =
+            self.weaker.filter(|(model, _)| ModelId::named(&options.model) == Some(*model));
+        weaker.map_or(self.build, |(_, build)| build)(options)
     }
 
     /// Returns whether a thread may go on as a new process on another node. The final phase of a
@@ -557,8 +613,7 @@ impl WorkloadEntry {
 pub fn build(name: &str, options: &WorkloadOptions) -> Result<Workload, WorkloadError> {
     let entry = entry(name)?;
     options.validate()?;
-    let weaker = entry.weaker.filter(|(model, _)| ModelId::named(&options.model) == Some(*model));
-    Ok(weaker.map_or(entry.build, |(_, build)| build)(options))
+    Ok(entry.build_under(options))
 }
 
 /// Looks up the workload called `name`.

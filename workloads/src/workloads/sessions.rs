@@ -13,7 +13,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
 
 use labrys_history::Value;
 
@@ -34,7 +33,7 @@ fn read_instead(op: Op, seen: &BTreeSet<Value>) -> Op {
 }
 
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
-    let used = Arc::new(AtomicI64::new(0));
+    let used = options.key_counter();
     let generator = |_| {
         let mut keys = SharedKeys::new(Action::Write, options, Arc::clone(&used));
         let operations =

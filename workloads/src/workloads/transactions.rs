@@ -25,7 +25,7 @@ use labrys_history::Value;
 use labrys_seed::Rng;
 use rand::RngExt as _;
 
-use super::{Update, Workload, WorkloadOptions, used_keys};
+use super::{Update, Workload, WorkloadOptions};
 use crate::Op;
 use crate::generator::{GeneratorExt, from_fn, with_retries};
 
@@ -117,6 +117,11 @@ pub fn transaction(steps: &[TransactionStep]) -> Op {
     Op::new(TXN, value_of(steps))
 }
 
+/// Returns a transaction that only reads `key`.
+pub(crate) fn read(key: Value) -> Op {
+    transaction(&[TransactionStep::read(key)])
+}
+
 /// Returns the result of a transaction whose reads returned `seen`, in order.
 pub fn completed(mut steps: Vec<TransactionStep>, seen: Vec<Value>) -> Value {
     let reads = steps.iter_mut().filter(|step| step.action == Action::Read);
@@ -130,10 +135,8 @@ pub(crate) fn list_append(options: &WorkloadOptions) -> Workload {
 }
 
 pub(crate) fn rw_register(options: &WorkloadOptions) -> Workload {
-    let overwrite = Update::Overwrite {
-        read: |key| transaction(&[TransactionStep::read(key)]),
-        write: |key, number, _| one_step(Action::Write, key, number),
-    };
+    let overwrite =
+        Update::Overwrite { read, write: |key, number, _| one_step(Action::Write, key, number) };
     build(RW_REGISTER, Action::Write, options).updating_old_keys(options, overwrite)
 }
 
@@ -153,7 +156,7 @@ fn read_instead(op: Op, seen: &BTreeSet<Value>) -> Op {
 }
 
 fn build(name: &str, write: Action, options: &WorkloadOptions) -> Workload {
-    let used = Arc::new(AtomicI64::new(0));
+    let used = options.key_counter();
     let generator = |_| {
         let mut keys = SharedKeys::new(write, options, Arc::clone(&used));
         let transactions = from_fn(options.seed.fork(name), move |rng| keys.next_transaction(rng));
@@ -161,7 +164,7 @@ fn build(name: &str, write: Action, options: &WorkloadOptions) -> Workload {
     };
     options.workload(
         generator,
-        with_retries(final_reads(Arc::clone(&used))).patience(options.recovery()).boxed(),
+        with_retries(final_reads(options.used_keys(&used))).patience(options.recovery()).boxed(),
     )
 }
 
@@ -225,9 +228,8 @@ fn next_key(used: &AtomicI64) -> ActiveKey {
     ActiveKey { key: used.fetch_add(1, Ordering::SeqCst), steps: 0, written: 0 }
 }
 
-/// Returns transactions that together read all used keys.
-fn final_reads(used: Arc<AtomicI64>) -> impl Iterator<Item = Op> + Send {
-    let mut keys = used_keys(used);
+/// Returns transactions that together read all `keys`.
+fn final_reads(mut keys: impl Iterator<Item = Value> + Send) -> impl Iterator<Item = Op> + Send {
     std::iter::from_fn(move || {
         let steps: Vec<TransactionStep> =
             keys.by_ref().take(KEYS_PER_FINAL_READ).map(TransactionStep::read).collect();

@@ -10,6 +10,7 @@ use labrys_stored::{FIRST_VERSION, Format, migrations};
 use serde::{Deserialize, Serialize};
 
 use super::FollowUp;
+use crate::PartFiles;
 
 /// The directory of a run of Labrys, or of a [`FollowUp`].
 #[derive(Clone)]
@@ -71,7 +72,7 @@ impl StoredRun {
         }
         let shown = directory.display();
         let path = directory.canonicalize().with_context(|| shown.to_string())?;
-        for name in ["internal", StoredRun::FIRST_RUN, "first-run/internal"] {
+        for name in ["internal", "parts", StoredRun::FIRST_RUN, "first-run/internal"] {
             ensure!(
                 !path.join(name).is_symlink(),
                 "{shown}/{name} is a symbolic link, which no run creates. Remove it"
@@ -105,7 +106,12 @@ impl StoredRun {
         }
     }
 
-    pub(super) fn history(&self) -> PathBuf {
+    /// Returns the files of the run's finished parts, if it is a long one.
+    pub(crate) fn parts(&self) -> Option<PartFiles> {
+        Some(PartFiles::of_run(&self.file_of_run(""))).filter(|files| files.count() > 0)
+    }
+
+    pub(crate) fn history(&self) -> PathBuf {
         self.file_of_run(StoredRun::HISTORY)
     }
 

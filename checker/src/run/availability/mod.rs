@@ -13,6 +13,7 @@
 //!
 //! The measurement ends where the last wait for recovery begins. O(n log n) for n operations.
 
+mod carried;
 mod health;
 mod outages;
 mod promise;
@@ -23,12 +24,13 @@ mod tests;
 use labrys_history::{Completion, History, Operation, is_answer, is_write};
 
 use self::health::Health;
-use self::outages::Attempt;
-pub(crate) use self::outages::Outage;
 pub(crate) use self::promise::Judgement;
 use crate::support::spans::span;
+use crate::types::earlier::Earlier;
 use crate::types::lasting::Promise;
 use crate::types::observer::{self, Observation, Planned, observations};
+use crate::types::outage::Attempt;
+pub(crate) use crate::types::outage::Outage;
 
 /// A shorter outage is not told from the latency of a write.
 pub const SHORTEST_OUTAGE_MS: u64 = 100;
@@ -44,13 +46,19 @@ pub(crate) struct Service {
     last_served_ns: Option<u64>,
     /// Of any length, and in order.
     pub outages: Vec<Outage>,
+    /// When the first write of the run was tried.
+    pub first_attempt_ns: Option<u64>,
     /// The time from the first attempt to the end of the measurement.
     pub measured_ns: u64,
 }
 
 impl Service {
-    /// Measures a history with these `operations`.
-    pub fn of(history: &History, operations: &[Operation<'_>]) -> Service {
+    /// Measures a history with these `operations`, and what came `earlier`.
+    pub fn of(
+        history: &History,
+        operations: &[Operation<'_>],
+        earlier: Option<&Earlier>,
+    ) -> Service {
         let planned = plan_of(history).unwrap_or_default();
         let stops_ns = recovery_wait_start_ns(history);
         let last_ns = history.events().last().map_or(0, |event| event.time_ns);
@@ -60,13 +68,15 @@ impl Service {
         let first_ns = operations.first().map_or(0, |operation| span(operation).0);
         let began_ns = health.faults.first().map_or(first_ns, |fault| fault.began_ns);
         let until_ns = stops_ns.unwrap_or(last_ns);
-        let has_writes =
-            operations.iter().filter(is_write).map(span).any(|(from_ns, to_ns)| {
+        // Only built-in workloads run in parts, and a part may end with many reads.
+        let has_writes = earlier.is_some() && operations.iter().any(|it| is_write(&it))
+            || operations.iter().filter(is_write).map(span).any(|(from_ns, to_ns)| {
                 from_ns <= until_ns && to_ns >= began_ns.midpoint(until_ns)
             });
         let counted = operations.iter().filter(|operation| !has_writes || is_write(operation));
         let counted = counted.filter(|operation| !is_on_broken_nodes(operation, &planned, &health));
-        let mut attempts: Vec<Attempt> = counted.map(attempt).collect();
+        let carried = earlier.iter().flat_map(|earlier| &earlier.last_attempts);
+        let mut attempts: Vec<Attempt> = carried.copied().chain(counted.map(attempt)).collect();
         attempts.sort_by_key(|attempt| attempt.invoked_ns);
         let served = attempts.iter().filter(|attempt| attempt.is_served);
         let last_served_ns = served.map(|attempt| attempt.completed_ns).max();
@@ -79,9 +89,13 @@ impl Service {
         let resumed_ns = health.ready_ns.first().copied().unwrap_or(u64::MAX);
         let (before, after) =
             attempts.split_at(attempts.partition_point(|attempt| attempt.invoked_ns < resumed_ns));
+        let outages = [outages::among(before, end_ns), outages::among(after, end_ns)].concat();
+        let first_attempt_ns = earlier.and_then(|earlier| earlier.first_attempt_ns);
+        let first_attempt_ns = first_attempt_ns.or(attempts.first().map(|it| it.invoked_ns));
         Service {
-            outages: [outages::among(before, end_ns), outages::among(after, end_ns)].concat(),
-            measured_ns: end_ns - attempts.first().map_or(0, |attempt| attempt.invoked_ns),
+            outages: carried::joined(earlier, outages),
+            first_attempt_ns,
+            measured_ns: end_ns.saturating_sub(first_attempt_ns.unwrap_or(0)),
             health,
             attempts,
             last_served_ns,

@@ -1,43 +1,11 @@
 //! Finds the outages among attempts to write.
 
+use crate::types::outage::{Attempt, Outage};
+
 /// If nobody has tried for longer than this before the write that ends an outage, the system may
 /// have been back long before. The outage then ends with its last failure. A client that fails
 /// tries again within half of this time.
 const MAX_IDLE_NS: u64 = 1_000_000_000;
-
-/// A write of a client.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Attempt {
-    /// The index of its invocation.
-    pub index: u64,
-    pub invoked_ns: u64,
-    /// `u64::MAX` if it has not completed.
-    pub completed_ns: u64,
-    pub is_served: bool,
-    /// Whether it has certainly failed.
-    pub is_refused: bool,
-}
-
-/// A period in which clients tried to write, and none was served.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Outage {
-    pub from_ns: u64,
-    pub to_ns: u64,
-    /// Whether a write was served afterwards.
-    pub is_over: bool,
-}
-
-impl Outage {
-    pub fn duration_ns(self) -> u64 {
-        self.to_ns - self.from_ns
-    }
-
-    /// Returns its part within an interval, which may be empty.
-    pub fn within(self, from_ns: u64, until_ns: u64) -> Outage {
-        let clamped = |time_ns: u64| time_ns.clamp(from_ns, until_ns);
-        Outage { from_ns: clamped(self.from_ns), to_ns: clamped(self.to_ns), ..self }
-    }
-}
 
 /// Returns the outages up to `end_ns`, in order. `attempts` are in order of invocation.
 pub(super) fn among(attempts: &[Attempt], end_ns: u64) -> Vec<Outage> {

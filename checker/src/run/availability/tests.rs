@@ -85,7 +85,7 @@ impl Run {
 
     fn measured(self) -> (Service, Judgement) {
         let history = in_order(self.0);
-        let service = Service::of(&history, &history.operations());
+        let service = Service::of(&history, &history.operations(), None);
         let judgement = service.judge(&promise_of(&history).unwrap(), &history);
         (service, judgement)
     }

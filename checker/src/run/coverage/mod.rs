@@ -15,6 +15,7 @@
 //! held to these conditions.
 
 mod down;
+mod earlier;
 mod faults;
 mod keys;
 mod operations;
@@ -29,6 +30,7 @@ use labrys_sort::SharedSort as _;
 use rustc_hash::FxHashSet;
 
 use self::run::Run;
+pub use self::run::keys_of;
 use super::availability::Service;
 use super::invariants::{ONE_LEADER_PER_TERM, REPLICAS_AGREE};
 use super::nodes::leaders;
@@ -37,6 +39,7 @@ pub use crate::types::account::{
     Tally, TrialCoverage,
 };
 use crate::types::checker::{Checker, Context};
+use crate::types::earlier::Earlier;
 use crate::types::observer::{Observation, groups, observations};
 pub use crate::types::outage_table::{LongestOutage, OutageRow, OutageTable};
 use crate::types::verdict::{CheckVerdict, UnknownKind, Verdict};
@@ -63,8 +66,14 @@ pub fn lacks_final_reads(history: &History) -> bool {
 /// operations.
 #[must_use]
 pub fn of(history: &History) -> Option<Coverage> {
+    of_part(history, None)
+}
+
+/// Like [`of`], with the operations of `earlier` parts.
+pub(crate) fn of_part(history: &History, earlier: Option<&Earlier>) -> Option<Coverage> {
     let run = Run::of(history)?;
-    let functions = operations::tallies(&run);
+    let before = earlier.and_then(|earlier| earlier.coverage.as_ref());
+    let functions = earlier::functions(before, operations::tallies(&run), &run);
     let mut gaps = operations::gaps(&run, &functions);
     let on_key = keys::gap(&run);
     // Retrying such a key in the final phase is no outage.
@@ -87,7 +96,7 @@ pub fn of(history: &History) -> Option<Coverage> {
     }
     gaps.extend(faults::gaps(&run));
     let unknown = run.operations.iter().filter(|operation| operation.is_unknown());
-    let service = Service::of(history, &run.operations);
+    let service = Service::of(history, &run.operations, earlier);
     let mut coverage = Coverage {
         longest_outage: service.longest(),
         outages: service.table(),
@@ -98,9 +107,13 @@ pub fn of(history: &History) -> Option<Coverage> {
         unknown_outcomes: unknown.count() as u64,
         excused_errors: super::invariants::excused_errors(history),
         trials: run.planned.trials.clone(),
+        growth: super::usage::growth(history),
         gaps,
         ..Coverage::default()
     };
+    if let Some(before) = before {
+        earlier::add(before, &mut coverage);
+    }
     for seen in &run.observations {
         if let Observation::RetriedWrites(count) = seen {
             coverage.retried_writes.get_or_insert(*count);
@@ -125,7 +138,7 @@ pub(crate) fn add_to(
     satisfied: &[Arc<dyn Checker>],
     context: &Context<'_>,
 ) {
-    let Some(mut coverage) = of(history) else { return };
+    let Some(mut coverage) = of_part(history, context.earlier) else { return };
     if verdict.spec.allow_vacuous {
         coverage.gaps.retain(|gap| !matches!(gap, Gap::NeverSucceeded { .. }));
     }

@@ -20,6 +20,8 @@ const FAILURES_ON_A_NODE: u64 = 20;
 /// Maximum number of keys that a gap names.
 const NAMED_KEYS: usize = 5;
 
+pub(super) const MIXED_TRANSACTIONS: &str = "txn that reads and writes";
+
 pub(super) fn tallies(run: &Run<'_>) -> BTreeMap<String, FunctionCoverage> {
     let (first_ns, last_ns) = run.fault_span_ns().unwrap_or((u64::MAX, u64::MAX));
     let mut functions: BTreeMap<&str, FunctionCoverage> = BTreeMap::new();
@@ -106,7 +108,7 @@ fn mixed_transactions(run: &Run<'_>) -> Option<Gap> {
     let mixed: Vec<&Operation<'_>> = run.operations.iter().filter(is_mixed).collect();
     (mixed.len() as u64 >= FAILURES_ON_A_NODE && !mixed.iter().any(|operation| operation.is_ok()))
         .then(|| Gap::NeverSucceeded {
-            function: "txn that reads and writes".to_owned(),
+            function: MIXED_TRANSACTIONS.to_owned(),
             attempts: attempts(mixed),
         })
 }

@@ -105,7 +105,7 @@ pub(super) fn kind_of<'h>(operation: &Operation<'h>) -> &'h str {
 }
 
 /// Returns the key of an operation, or the keys of a transaction's steps.
-pub(super) fn keys_of<'h>(operation: &Operation<'h>) -> impl Iterator<Item = &'h Value> + use<'h> {
+pub fn keys_of<'h>(operation: &Operation<'h>) -> impl Iterator<Item = &'h Value> + use<'h> {
     let steps = if operation.key().is_none() {
         operation.value().as_sequence().unwrap_or_default()
     } else {

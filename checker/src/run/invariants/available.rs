@@ -7,6 +7,7 @@
 //!
 //! O(n log n) for n operations.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use labrys_history::{EventKind, History, is_answer};
@@ -14,6 +15,7 @@ use labrys_history::{EventKind, History, is_answer};
 use crate::run::availability::{Judgement, Outage, Service, recovery_wait_start_ns};
 use crate::support::spans::{merged, span};
 use crate::types::checker::{CheckError, Checker, Context};
+use crate::types::earlier::{Earlier, Outcomes};
 use crate::types::lasting::Promise;
 use crate::types::observer::{self, Observation, applied_faults};
 use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, UnknownKind, Validity};
@@ -65,7 +67,7 @@ struct Metrics {
 
 impl Metrics {
     /// The longest outage and the longest recovery count only up to `end_ns`.
-    fn until(history: &History, service: &Service, end_ns: u64, conditional: &[&str]) -> Metrics {
+    fn until(history: &History, service: &Service, end_ns: u64, success_percent: f64) -> Metrics {
         let durations = service.outages.iter().map(duration);
         let counted: Vec<Duration> = durations.filter(|it| *it >= COUNTED_OUTAGE).collect();
         let share =
@@ -81,7 +83,7 @@ impl Metrics {
             outages: counted.len(),
             outage_percent: 100.0 * share,
             recovery: longest(&recoveries(history, service.outages.clone())).unwrap_or_default(),
-            success_percent: success_percent(history, conditional),
+            success_percent,
         }
     }
 }
@@ -147,9 +149,10 @@ impl Checker for Available {
         Available::NAME
     }
 
-    fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
-        let service = Service::of(history, &history.operations());
-        let metrics = Metrics::until(history, &service, u64::MAX, &self.conditional);
+    fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+        let service = Service::of(history, &history.operations(), context.earlier);
+        let successes = success_percent(&outcomes(history, context.earlier), &self.conditional);
+        let metrics = Metrics::until(history, &service, u64::MAX, successes);
         let mut violations = self.violations(&metrics);
         let mut excuse = None;
         let cut_short =
@@ -160,12 +163,8 @@ impl Checker for Available {
             // A share of the whole run says nothing about the time before.
             let durations =
                 Available { max_percent: None, min_success_percent: None, ..self.clone() };
-            violations = durations.violations(&Metrics::until(
-                history,
-                &service,
-                lost_ns,
-                &self.conditional,
-            ));
+            violations =
+                durations.violations(&Metrics::until(history, &service, lost_ns, successes));
         }
         let tenths = |number: f64| (number * 10.0).round() / 10.0;
         let milliseconds = |outage: Outage| duration(&outage).as_millis() as u64;
@@ -239,20 +238,32 @@ fn recoveries(history: &History, mut outages: Vec<Outage>) -> Vec<Outage> {
     active.iter().zip(next_ns).filter_map(recovery).collect()
 }
 
-/// Returns the share of successes among the operations that count towards availability: those
-/// invoked before the wait for recovery, except those that the system has rejected because of a
-/// condition.
-fn success_percent(history: &History, conditional: &[&str]) -> f64 {
+/// Counts the operations that were invoked before the wait for recovery, by function.
+pub(crate) fn outcomes(history: &History, earlier: Option<&Earlier>) -> BTreeMap<String, Outcomes> {
     let recovery_wait_start_ns = recovery_wait_start_ns(history).unwrap_or(u64::MAX);
-    let mut attempts = history.operations();
-    attempts.retain(|operation| {
-        let is_failed_condition = operation.has_failed()
-            && (conditional.contains(&operation.f())
-                || is_answer(EventKind::Fail, operation.error()));
-        operation.invoke_time_ns() < recovery_wait_start_ns && !is_failed_condition
-    });
-    let succeeded = attempts.iter().filter(|operation| operation.is_ok()).count();
-    if attempts.is_empty() { 100.0 } else { 100.0 * succeeded as f64 / attempts.len() as f64 }
+    let earlier = earlier.into_iter().flat_map(|earlier| &earlier.outcomes);
+    let mut all: BTreeMap<&str, Outcomes> = earlier.map(|(f, counts)| (&**f, *counts)).collect();
+    let operations = history.each_operation();
+    for operation in operations.filter(|it| it.invoke_time_ns() < recovery_wait_start_ns) {
+        let counts = all.entry(operation.f()).or_default();
+        match operation.outcome() {
+            EventKind::Ok => counts.succeeded += 1,
+            EventKind::Fail if is_answer(EventKind::Fail, operation.error()) => {}
+            EventKind::Fail => counts.failed += 1,
+            EventKind::Info | EventKind::Invoke => counts.unknown += 1,
+        }
+    }
+    all.into_iter().map(|(f, counts)| (f.to_owned(), counts)).collect()
+}
+
+/// Returns the share of successes, without the failures of the `conditional` functions.
+fn success_percent(outcomes: &BTreeMap<String, Outcomes>, conditional: &[&str]) -> f64 {
+    let (mut successes, mut attempts) = (0, 0);
+    for (f, Outcomes { succeeded, failed, unknown }) in outcomes {
+        successes += succeeded;
+        attempts += succeeded + unknown + if conditional.contains(&&**f) { 0 } else { *failed };
+    }
+    if attempts == 0 { 100.0 } else { 100.0 * successes as f64 / attempts as f64 }
 }
 
 #[cfg(test)]
@@ -315,7 +326,7 @@ mod tests {
     }
 
     fn outages(history: &History) -> Vec<Outage> {
-        Service::of(history, &history.operations()).outages
+        Service::of(history, &history.operations(), None).outages
     }
 
     fn outages_ms(operations: &[(u64, u64, bool)], recovery_ms: Option<u64>) -> Vec<(u64, u64)> {

@@ -13,6 +13,7 @@ pub(crate) mod disturbances;
 mod nodes;
 mod run;
 
+pub(crate) use available::outcomes;
 pub use available::{Available, COUNTED_OUTAGE};
 pub use commands::{COMMANDS_DECIDED, COMMANDS_PASS};
 pub(crate) use commands::{add_command_scope, command_checkers, excused_errors, has_commands};

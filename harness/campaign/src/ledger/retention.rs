@@ -187,7 +187,8 @@ fn trim(run: &RunDirectory) -> Result<()> {
         run.recording(),
         run.follow_up(),
     ];
-    for part in [run.history(), run.nodes(), run.logs(), run.report(), run.internal()]
+    let parts = run.parts().directory().to_owned();
+    for part in [run.history(), parts, run.nodes(), run.logs(), run.report(), run.internal()]
         .iter()
         .filter(|part| part.exists())
     {

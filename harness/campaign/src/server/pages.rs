@@ -96,6 +96,9 @@ fn render_live(directory: &RunDirectory) -> anyhow::Result<String> {
     } else if is_path(config.checked_by()) {
         // The model is a program, and one that a run directory merely names must never be executed.
         Verdict::of(Vec::new())
+    } else if directory.is_long() {
+        // The page shows only the last part. The run checks it, and stores any violation at once.
+        Verdict::of(Vec::new())
     } else {
         check_run(&config, &history, budget.with_memory_limit_bytes(memory_budget_bytes() / 4))?
     };

@@ -19,6 +19,7 @@
 //!
 //! The short form is a `[hosts]` table with one line per machine: `n1 = "192.168.7.11"`.
 
+mod names;
 mod unavailable;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +50,9 @@ pub struct Inventory {
     /// [read](Inventory::read_named).
     #[serde(skip)]
     pub file: Option<PathBuf>,
+    /// Whether the machines were only named, and have yet to be asked for their addresses.
+    #[serde(skip)]
+    pub has_only_names: bool,
     /// The one machine on which all nodes of a running cluster are, as with containers: an address
     /// for ssh, or `localhost` for this machine without ssh.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -223,8 +227,7 @@ impl Inventory {
         for (number, machine) in (1..).zip(&self.machines) {
             let Machine { name, address, .. } = machine;
             let refuse = |problem: String| Err(format!("machine {number}: {problem}"));
-            let is_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-            if name.is_empty() || name.len() > 60 || !name.bytes().all(is_word) {
+            if !is_name(name) {
                 return refuse(format!(
                     "`{name}` is not a valid name. Use up to 60 letters, digits, - and _"
                 ));
@@ -303,6 +306,11 @@ impl Inventory {
             known_hosts: self.known_hosts.clone(),
         }
     }
+}
+
+fn is_name(name: &str) -> bool {
+    let is_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    (1..=60).contains(&name.len()) && name.bytes().all(is_word)
 }
 
 /// Returns whether `path` has no shell metacharacters.

@@ -175,7 +175,7 @@ impl TestConfig {
         check(
             count > 0 || !self.has_machines(),
             "--testbed",
-            format!("{} needs machines: add --hosts hosts.toml", self.testbed),
+            format!("{} needs machines: add --hosts hosts.toml, or --hosts n1,n2,n3", self.testbed),
         )?;
         let is_attached = !self.capabilities().starts_nodes;
         for machine in &self.hosts.machines {

@@ -437,10 +437,12 @@ options! {
     /// The reference store is Labrys's own Raft store, and the default system.
     /// `labrys-store defects` lists its defects
     [value_name = "NAME"] defect: Vec<String> = Vec::new();
-    /// The machines for --testbed ssh, in node order; see docs/ssh.md
+    /// Run the nodes on these machines: names that ssh knows, such as n1,n2,n3, or a hosts.toml;
+    /// see docs/ssh.md
     ///
-    /// A campaign file can also have the content of that file as a table
-    [value_name = "HOSTS.TOML"] hosts: Inventory = Inventory::default();
+    /// A campaign file names such a file, or has its content as a table
+    [value_name = "NAMES|FILE", value_parser = Inventory::of_argument]
+    hosts: Inventory = Inventory::default();
     /// Inject the faults in this file, instead of random ones
     ///
     /// The file is a run's internal/schedule.jsonl, or TOML with `faults = [...]`

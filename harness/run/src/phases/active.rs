@@ -19,14 +19,18 @@ use labrys_programs::Session;
 use labrys_simulator::control::{self, Request};
 use labrys_testbed::process::lock;
 use labrys_workloads::generator::{BoxGenerator, GeneratorExt, any, from_iter};
-use labrys_workloads::{Workload, WorkloadOptions};
+use labrys_workloads::parts::Parts;
+use labrys_workloads::{Workload, WorkloadEntry, WorkloadOptions};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::fail_fast::{OnlineCheckerFn, await_violation};
+use super::history_check::HistoryCheck;
 use super::hosts::HostWatch;
 use super::lasting::{LastingFaults, Writes};
+use super::length::{Length, WithinLength};
 use super::load::LoadWatch;
+use super::usage;
 use crate::control::{Control, ControlSocket, OwnFaults};
 use crate::deployment::Deployment;
 use crate::faults::{
@@ -65,6 +69,7 @@ pub(super) struct Test<'a> {
     pub workload: &'a Source,
     pub plan: &'a Plan,
     pub directory: &'a RunDirectory,
+    pub check: &'a Arc<HistoryCheck>,
     pub online_checker: Option<&'a OnlineCheckerFn>,
     pub find_suite: FindSuite,
     pub cluster: &'a Arc<Cluster>,
@@ -86,10 +91,11 @@ pub(super) struct ActiveRun<'a> {
     start_time: Duration,
     /// See [`InterpreterConfig::client_period`].
     client_period: usize,
-    prolonged: BoxGenerator,
-    again: BoxGenerator,
-    pub old_keys: BoxGenerator,
-    final_generator: BoxGenerator,
+    /// The generators of the later phases. With `parts`, they are known only after the main phase.
+    pub workload: Workload,
+    /// The workload, if it is built in.
+    parts: Option<Parts>,
+    length: Arc<Length>,
     /// The task that records observations, and the token that stops it.
     observer: Option<(JoinHandle<Result<()>>, Stop)>,
     pub faults: Option<FaultDriver>,
@@ -117,11 +123,8 @@ impl<'a> ActiveRun<'a> {
             nodes: cluster.client_nodes().len(),
             ..config.workload_options()
         };
-        let Generators {
-            setup,
-            workload: Workload { generator, prolonged, again, old_keys, final_generator },
-            session,
-        } = workload.start(&options, stop)?;
+        let Generators { setup, workload: mut generators, session } =
+            workload.start(&options, stop)?;
         let version = if config.has_machines() {
             None
         } else {
@@ -153,6 +156,7 @@ impl<'a> ActiveRun<'a> {
             Some(driver) => Arc::new(driver.clone()),
             None => Arc::new(NoNemesis),
         };
+        let length = Arc::new(Length::new(test, &recorder));
         let end = Stop::new();
         let judges_outages = promise_of(config, &cluster.system.description).is_some();
         let load =
@@ -162,6 +166,7 @@ impl<'a> ActiveRun<'a> {
             faults.clone(),
             recorder.clone(),
             load,
+            Arc::clone(&length),
             end.clone(),
         ));
         let components = Components {
@@ -205,31 +210,35 @@ impl<'a> ActiveRun<'a> {
             .with_due_times(faults.as_ref().map(|driver| driver.due_times()).unwrap_or_default())
             .within(OutageBudget::of(config))
             .with_kept_faults(config.capabilities().has_virtual_time.then_some(kept_faults));
-        let generator = match workload {
-            Source::BuiltIn(entry) => entry.reading_after_restarts(
-                generator,
-                &options,
-                ends_of_restarts(faults.clone(), config.node_names()),
-            ),
-            Source::Program(_) | Source::None => generator,
+        let parts = match workload {
+            Source::BuiltIn(entry) => Some(in_parts(entry, &options, &faults, config, &length)),
+            Source::Program(_) | Source::None => None,
+        };
+        let generator = match &parts {
+            Some(parts) => parts.main_phase(),
+            None => std::mem::replace(&mut generators.generator, from_iter([]).boxed()),
         };
         let skipped_faults = steps.skipped_faults();
+        let mut generator = after(setup, any(vec![generator, steps.boxed()]).boxed());
+        // A command decides for itself when the main phase ends.
+        if !config.has_command() {
+            generator = WithinLength(generator, Arc::clone(&length)).boxed();
+        }
         let interpreter = Interpreter::new(&interpreter_config, components);
         control.counters.get_or_init(|| interpreter.counters());
         Ok(ActiveRun {
             test,
             recorder,
             interpreter,
-            generator: after(setup, any(vec![generator, steps.boxed()]).boxed()),
+            generator,
             session,
             skipped_faults,
             trial_log,
             start_time,
             client_period: interpreter_config.client_period(),
-            prolonged,
-            again,
-            old_keys,
-            final_generator,
+            workload: generators,
+            parts,
+            length,
             observer: Some((observer, end)),
             faults,
             control,
@@ -247,23 +256,18 @@ impl<'a> ActiveRun<'a> {
 
     /// Runs the clients and the faults. Returns whether a violation has stopped them.
     pub async fn run_main_phase(&mut self) -> Result<bool> {
-        let Test { config, cluster, online_checker, stop, .. } = self.test;
-        let recorder = Arc::clone(&self.recorder);
+        let test @ Test { config, cluster, stop, .. } = self.test;
+        let (recorder, length) = (Arc::clone(&self.recorder), Arc::clone(&self.length));
         let violation = async {
-            match online_checker {
-                // After each point, the suite checks the system itself.
-                Some(online_checker) if config.has_scheduled_faults() => {
-                    await_violation(
-                        online_checker,
-                        cluster,
-                        &recorder,
-                        config.capabilities().has_virtual_time,
-                    )
-                    .await
-                }
-                Some(_) | None => std::future::pending().await,
+            // After each point, the suite checks the system itself.
+            if !config.has_scheduled_faults() {
+                std::future::pending::<()>().await;
             }
+            await_violation(test, &recorder, &length).await
         };
+        let capabilities = config.capabilities();
+        let _sampling = (capabilities.starts_nodes && !capabilities.has_virtual_time)
+            .then(|| usage::sample(cluster, &recorder));
         set_latency(config, config.link_latency, config.sync_latency)?;
         let has_violation = tokio::select! {
             biased;
@@ -274,6 +278,12 @@ impl<'a> ActiveRun<'a> {
             stop.request();
             self.interpreter.abandon().await;
             self.record(Observation::StoppedEarly { what: AFTER_VIOLATION.to_owned() })?;
+        } else if let Some(parts) = &self.parts {
+            self.workload = parts.last_part();
+        }
+        if let Some(reason) = length.early_end() {
+            let doubt = Validity::Unknown(UnknownKind::Limit);
+            self.record(Observation::check_result("run-length", doubt, reason))?;
         }
         // Remove the added latency, which `--recovery-timeout` does not allow for.
         set_latency(config, Duration::ZERO, Duration::ZERO)?;
@@ -443,7 +453,7 @@ impl<'a> ActiveRun<'a> {
             least_timeout: self.interpreter.least_operation_timeout(),
             workload_end: &end,
         };
-        let workload = std::mem::replace(&mut self.prolonged, from_iter([]).boxed());
+        let workload = std::mem::replace(&mut self.workload.prolonged, from_iter([]).boxed());
         let mut workload = workload.inspect(move |event| writes.note(event));
         let clients = async {
             let result = self.interpreter.run(&mut workload, &end).await;
@@ -510,7 +520,7 @@ impl<'a> ActiveRun<'a> {
         }
         let [successes_before, ..] = self.interpreter.counters().now();
         *lock(&self.interpreter.least_operation_timeout()) = FINAL_READ_TIMEOUT;
-        self.interpreter.run(&mut self.again, self.test.stop).await?;
+        self.interpreter.run(&mut self.workload.again, self.test.stop).await?;
         let [successes, ..] = self.interpreter.counters().now();
         Ok(has_recovered || successes > successes_before || self.session.is_some())
     }
@@ -518,7 +528,8 @@ impl<'a> ActiveRun<'a> {
     /// Performs the final reads.
     pub async fn run_final_reads(&mut self, serves: bool, has_recovered: bool) -> Result<()> {
         let stop = self.test.stop;
-        let mut reads = std::mem::replace(&mut self.final_generator, from_iter([]).boxed());
+        let mut reads =
+            std::mem::replace(&mut self.workload.final_generator, from_iter([]).boxed());
         // The run cannot be valid any more, so it does not wait long. The nodes that do answer may
         // still show lost writes.
         if !serves || stop.is_requested() {
@@ -527,6 +538,10 @@ impl<'a> ActiveRun<'a> {
         self.record(Observation::FinalReads { is_custom: self.session.is_some() })?;
         // Signals do not cancel the final reads, without which lost writes would go unnoticed.
         self.interpreter.run(&mut reads, &Stop::new()).await?;
+        // These may take minutes, so a signal does cancel them.
+        if serves && let Some(mut reads) = self.parts.as_ref().and_then(Parts::all_retired_keys) {
+            self.interpreter.run(&mut reads, stop).await?;
+        }
         if let Some(commands) = &self.commands
             && has_recovered
         {
@@ -602,7 +617,7 @@ impl<'a> ActiveRun<'a> {
         self.test.cluster.note_sent(&self.test.config.command);
         let history = || {
             self.recorder.flush();
-            self.test.directory.read_history()
+            self.test.directory.read_last_part()
         };
         if let Some(doubt) = self.test.cluster.doubt_of_data_files(history)? {
             self.record(doubt)?;
@@ -623,7 +638,8 @@ impl<'a> ActiveRun<'a> {
 pub(super) async fn has_new_violation(test: Test<'_>, recorder: &Recorder) -> Result<bool> {
     let Some(online_checker) = test.online_checker.cloned() else { return Ok(false) };
     recorder.flush();
-    Ok(tokio::task::spawn_blocking(move || online_checker(&false.into())).await?)
+    let check = Arc::clone(test.check);
+    Ok(tokio::task::spawn_blocking(move || online_checker(&check, &false.into())).await?)
 }
 
 /// Returns how many operations must have been answered before the first random fault.
@@ -676,6 +692,24 @@ fn set_latency(config: &TestConfig, link: Duration, sync: Duration) -> Result<()
     Ok(())
 }
 
+/// Returns a built-in workload, which is built anew for each part.
+fn in_parts(
+    entry: &'static WorkloadEntry,
+    options: &WorkloadOptions,
+    faults: &Option<FaultDriver>,
+    config: &TestConfig,
+    length: &Arc<Length>,
+) -> Parts {
+    let (faults, nodes) = (faults.clone(), config.node_names());
+    let build = move |options: &WorkloadOptions| {
+        let workload = entry.build_under(options);
+        let is_restart = ends_of_restarts(faults.clone(), nodes.clone());
+        let generator = entry.reading_after_restarts(workload.generator, options, is_restart);
+        Workload { generator, ..workload }
+    };
+    Parts::new(options, length.division, Box::new(build), length.clone())
+}
+
 /// Returns a function that tells whether an event is the end of a fault that has restarted all
 /// nodes.
 fn ends_of_restarts(driver: Option<FaultDriver>, nodes: Vec<String>) -> impl Fn(&Event) -> bool {
@@ -714,6 +748,7 @@ async fn observe(
     faults: Option<FaultDriver>,
     sink: Arc<dyn EventSink>,
     mut load: Option<LoadWatch>,
+    length: Arc<Length>,
     end: Stop,
 ) -> Result<()> {
     let mut ticker = tokio::time::interval(OBSERVE_EVERY);
@@ -727,6 +762,7 @@ async fn observe(
             } => {}
         }
         cluster.follow_policies(faults.iter().flat_map(FaultDriver::held_down).collect()).await?;
+        length.watch_disk();
         let overload = load.as_mut().and_then(LoadWatch::sample);
         for observation in cluster.observe().await?.into_iter().chain(overload) {
             sink.record(observation.draft())?;

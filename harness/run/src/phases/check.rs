@@ -1,19 +1,18 @@
 //! From the recorded history of a run to its verdict.
 
-use std::sync::Arc;
-
 use anyhow::{Context, Result};
 use labrys_catalog::system::System;
-use labrys_checker::Checker;
+use labrys_checker::Checker as _;
 use labrys_checker::invariants::{RUN_COMPLETED, environment_exit};
 use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_config::TestConfig;
 use labrys_config::error::Error;
 use labrys_config::run_directory::RunDirectory;
-use labrys_config::verdict::check_within_limits;
 use labrys_programs::Model;
 use labrys_testbed::remove_data;
 use serde::{Deserialize, Serialize};
+
+use super::history_check::HistoryCheck;
 
 /// The result of a run.
 #[derive(Clone, Debug)]
@@ -62,12 +61,11 @@ pub fn check_later(
 
 /// Checks the history, and writes the verdict.
 pub(super) fn conclude(
-    config: &TestConfig,
-    own_checkers: &[Arc<dyn Checker>],
+    check: &HistoryCheck,
     directory: &RunDirectory,
     recorded: Recorded,
 ) -> Result<RunOutcome> {
-    Checked::of(config, own_checkers, directory, recorded)?.store(directory)
+    Checked::of(check, recorded)?.store(directory)
 }
 
 impl Checked {
@@ -83,17 +81,12 @@ impl Checked {
             .unpacked(&directory.system())
             .with_context(|| directory.system().display().to_string())?;
         let Model { name, checkers } = Model::load(&system.locate(config.checked_by()))?;
-        Checked::of(&TestConfig { model: name, ..config.clone() }, &checkers, directory, recorded)
+        let config = TestConfig { model: name, ..config.clone() };
+        Checked::of(&HistoryCheck::new(&config, &checkers, directory)?, recorded)
     }
 
-    fn of(
-        config: &TestConfig,
-        own_checkers: &[Arc<dyn Checker>],
-        directory: &RunDirectory,
-        recorded: Recorded,
-    ) -> Result<Checked> {
-        let history = directory.read_history()?;
-        let mut verdict = check_within_limits(config, own_checkers, &history)?;
+    fn of(check: &HistoryCheck, mut recorded: Recorded) -> Result<Checked> {
+        let (mut verdict, history) = check.finish(&mut recorded.warnings)?;
         if let Some(Error { message, .. }) = &recorded.error
             && verdict.validity == Validity::Valid
         {

@@ -1,5 +1,5 @@
-//! Stops a run soon after its first new violation. This does not produce the verdict: the whole
-//! history is checked afterwards.
+//! Checks a run during its main phase: its finished parts, and what it has recorded since. That
+//! stops it soon after its first new violation, but does not produce the verdict.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,11 +8,14 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use labrys_history::Recorder;
 
-use crate::under_test::{Cluster, LogScans};
+use super::active::Test;
+use super::history_check::HistoryCheck;
+use super::length::Length;
+use crate::under_test::LogScans;
 
 /// A callback that checks the history so far, and returns whether the run should stop. It may
-/// block, but should return once its argument, a cancellation flag, is set.
-pub type OnlineCheckerFn = Arc<dyn Fn(&AtomicBool) -> bool + Send + Sync>;
+/// block, but should return once its second argument, a cancellation flag, is set.
+pub type OnlineCheckerFn = Arc<dyn Fn(&HistoryCheck, &AtomicBool) -> bool + Send + Sync>;
 
 /// The minimum pause between two checks. A shorter one stops sooner after a violation, but reads
 /// the history more often.
@@ -35,19 +38,25 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// Calls `online_checker` periodically, and returns once it says that the run should stop.
+/// Checks each part when it is finished, and calls the online checker periodically, if there is
+/// one. Returns once that says that the run should stop.
 pub(super) async fn await_violation(
-    online_checker: &OnlineCheckerFn,
-    cluster: &Cluster,
+    test: Test<'_>,
     recorder: &Recorder,
-    has_virtual_time: bool,
+    length: &Arc<Length>,
 ) -> Result<()> {
+    let Test { config, cluster, check, online_checker, .. } = test;
+    let has_virtual_time = config.capabilities().has_virtual_time;
     let started = Instant::now();
     let cancellation = CancelOnDrop(Arc::default());
     let mut scans = LogScans::default();
     let mut pause = MIN_PAUSE;
     loop {
-        tokio::time::sleep(pause).await;
+        if tokio::time::timeout(pause, length.finished.notified()).await.is_ok() {
+            let length = Arc::clone(length);
+            tokio::task::spawn_blocking(move || length.catch_up()).await?;
+        }
+        let Some(online_checker) = online_checker else { continue };
         let began = Instant::now();
         for observation in cluster.reported_violations(&mut scans).await {
             recorder.record(observation.draft())?;
@@ -55,7 +64,8 @@ pub(super) async fn await_violation(
         recorder.flush();
         let online_checker = Arc::clone(online_checker);
         let is_cancelled = Arc::clone(&cancellation.0);
-        if tokio::task::spawn_blocking(move || online_checker(&is_cancelled)).await? {
+        let check = Arc::clone(check);
+        if tokio::task::spawn_blocking(move || online_checker(&check, &is_cancelled)).await? {
             return Ok(());
         }
         pause = MIN_PAUSE.max(if has_virtual_time {

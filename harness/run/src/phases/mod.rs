@@ -9,17 +9,20 @@
 mod active;
 mod check;
 mod fail_fast;
+mod history_check;
 mod hosts;
 mod lasting;
+mod length;
 mod load;
 mod masked_events;
 mod standalone;
+mod usage;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
-use labrys_checker::Checker;
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_config::inventory::Obstacle;
@@ -34,6 +37,7 @@ pub(crate) use self::check::Checked;
 use self::check::conclude;
 pub use self::check::{Recorded, RunOutcome, check_later};
 pub use self::fail_fast::OnlineCheckerFn;
+pub use self::history_check::HistoryCheck;
 use labrys_catalog::system::System;
 use labrys_config::error::ErrorKind;
 use labrys_config::run_directory::RunDirectory;
@@ -168,13 +172,14 @@ async fn run_unmasked(
         workload: &workload,
         plan: &plan,
         directory,
+        check: &Arc::new(HistoryCheck::new(config, &checkers, directory)?),
         online_checker,
         find_suite: setup.find_suite,
         cluster: &Arc::clone(&deployment.cluster),
         progress,
         stop: &stop,
     };
-    let result = run_on(&mut deployment, test, checkers).await;
+    let result = run_on(&mut deployment, test).await;
     watcher.abort();
     let was_valid = result.as_ref().is_ok_and(
         |ran| matches!(ran, Ran::Checked(outcome) if outcome.verdict.validity == Validity::Valid),
@@ -229,11 +234,7 @@ async fn stop_on_interrupt(stop: Stop) {
 }
 
 /// Runs all phases from the first start of the nodes to the verdict.
-async fn run_on(
-    deployment: &mut Deployment,
-    test: Test<'_>,
-    own_checkers: Vec<Arc<dyn Checker>>,
-) -> Result<Ran> {
+async fn run_on(deployment: &mut Deployment, test: Test<'_>) -> Result<Ran> {
     let Test { config, directory, progress, .. } = test;
     progress.send_modify(|progress| progress.time_limit = config.time_limit);
     let recorded = if config.is_standalone_command() {
@@ -246,10 +247,8 @@ async fn run_on(
     if config.capabilities().has_virtual_time {
         return Ok(Ran::Unchecked(recorded));
     }
-    let config = config.clone();
-    let directory = directory.clone();
-    let checked =
-        tokio::task::spawn_blocking(move || conclude(&config, &own_checkers, &directory, recorded));
+    let (check, directory) = (Arc::clone(test.check), directory.clone());
+    let checked = tokio::task::spawn_blocking(move || conclude(&check, &directory, recorded));
     Ok(Ran::Checked(checked.await??))
 }
 
@@ -441,7 +440,7 @@ async fn run_final_phases(
             warnings.extend(not_compared);
             digests.into_iter().try_for_each(|digest| active.record(digest))?;
         }
-        active.interpreter.run(&mut active.old_keys, stop).await?;
+        active.interpreter.run(&mut active.workload.old_keys, stop).await?;
     }
     active.run_final_reads(serves, has_recovered).await?;
     for observation in cluster.final_observations().await? {
@@ -458,14 +457,15 @@ async fn report_progress(
 ) {
     let started = Instant::now();
     let mut ticker = tokio::time::interval(REPORT_EVERY);
-    let mut before: Vec<u64> = Vec::new();
+    let mut before: VecDeque<u64> = VecDeque::new();
     let window = (1_000 / REPORT_EVERY.as_millis()) as usize;
     loop {
         ticker.tick().await;
         let counts = counters.now();
         let completed: u64 = counts.iter().sum();
-        before.push(completed);
-        let second_ago = before[before.len().saturating_sub(window + 1)];
+        before.push_front(completed);
+        before.truncate(window + 1);
+        let second_ago = before[before.len() - 1];
         progress.send_modify(|progress| {
             progress.elapsed = started.elapsed();
             [progress.ok, progress.fail, progress.info] = counts;

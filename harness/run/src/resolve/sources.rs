@@ -10,7 +10,9 @@
 //! [`with_defaults`] adds the others. An option that cannot be applied is an error.
 
 use labrys_catalog::system::System;
-use labrys_config::{ClockMechanism, ConfigError, TestConfig, TestOptions, invalid, name_of};
+use labrys_config::{
+    ClockMechanism, ConfigError, TestConfig, TestOptions, TestbedKind, invalid, name_of,
+};
 use labrys_faults::plan::{FaultKind, HANDOVERS};
 use labrys_faults::types::{DiskKind, Family};
 use labrys_seed::Seed;
@@ -28,11 +30,15 @@ use crate::swarm;
 /// # Errors
 /// An option needs the simulator, and the run is on real nodes.
 pub fn chosen(
-    flags: TestOptions,
+    mut flags: TestOptions,
     campaign: Option<TestOptions>,
 ) -> Result<TestOptions, ConfigError> {
     let has_campaign = campaign.is_some();
     let mut campaign = campaign.unwrap_or_default();
+    imply_testbed(&mut campaign);
+    if campaign.testbed != Some(TestbedKind::Attached) {
+        imply_testbed(&mut flags);
+    }
     if flags.capabilities().has_virtual_time {
         // The simulator changes any clock without a library.
         campaign.clock_by = None;
@@ -60,6 +66,13 @@ pub fn chosen(
     }
     let swarm = options.swarm.unwrap_or_else(|| !has_campaign || leaves_faults_open(&options));
     Ok(TestOptions { swarm: Some(swarm), ..options })
+}
+
+/// Machines are there to be used.
+fn imply_testbed(options: &mut TestOptions) {
+    if options.hosts.as_ref().is_some_and(|hosts| !hosts.machines.is_empty()) {
+        options.testbed.get_or_insert(TestbedKind::Ssh);
+    }
 }
 
 /// Returns whether a campaign leaves it to Labrys to choose and schedule its faults. Any other

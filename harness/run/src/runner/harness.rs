@@ -19,7 +19,7 @@ use super::child::{Message, tell, with_progress};
 use super::online_checker::OnlineChecker;
 use super::{RunRequest, visibility};
 use crate::phases::{self, Ran, RunOutcome, Setup};
-use crate::progress::Progress;
+use crate::progress::{Phase, Progress};
 
 /// Like [`perform`], but hides Labrys's output directories from the programs under test, if they
 /// run in namespaces.
@@ -86,7 +86,8 @@ pub(super) fn perform(request: &RunRequest, setup: Setup) -> Result<Ran> {
         let now = progress.borrow().clone();
         now.warnings[warned..].iter().cloned().map(Message::Warning).for_each(tell);
         warned = now.warnings.len();
-        tell(Message::Progress(now.to_string()));
+        let awaited = (now.phase == Phase::SettingUp).then(labrys_testbed::awaited_machines);
+        tell(Message::Progress(awaited.flatten().unwrap_or_else(|| now.to_string())));
     };
     let ran = if has_virtual_time {
         runtime.block_on(run)
@@ -107,7 +108,7 @@ fn online_checker_of(
     // A simulated run makes these requests even without `--fail-fast`, so that the flag does not
     // change the schedule.
     if config.capabilities().has_virtual_time {
-        return Some(Arc::new(|_| {
+        return Some(Arc::new(|_, _| {
             control::request(&Request::AskOnlineChecker).is_ok_and(|answer| answer != 0)
         }));
     }
@@ -115,7 +116,7 @@ fn online_checker_of(
         return None;
     }
     let online_checker = OnlineChecker::new(request, config, directory);
-    Some(Arc::new(move |is_cancelled| online_checker.should_stop(is_cancelled)))
+    Some(Arc::new(move |check, is_cancelled| online_checker.should_stop(check, is_cancelled)))
 }
 
 /// Sends the user the run's notes and warnings.

@@ -7,6 +7,7 @@ pub(crate) mod child;
 pub mod faultless;
 mod harness;
 mod online_checker;
+mod open_files;
 mod request;
 pub(crate) mod simulated;
 mod visibility;
@@ -118,6 +119,10 @@ pub const COMMAND: &str = "run-process";
 pub fn serve(find_suite: FindSuite) -> Result<()> {
     child::serve(|request: RunRequest| {
         let (config, system) = request.configure()?;
+        // The simulator sets the limits of its processes itself.
+        if !config.capabilities().has_virtual_time {
+            open_files::raise(&config)?;
+        }
         let perform = |namespaces| perform(&request, &config, &system, namespaces, find_suite);
         if config.capabilities().has_namespaces && request.isolation == Isolation::None {
             child::in_namespaces(&system, |namespaces| perform(Some(namespaces)))

@@ -5,22 +5,21 @@
 //! if no later event could explain it. For a simulated run it works outside the sandbox, while
 //! virtual time stands still, so the seed determines when the run stops.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use labrys_checker::invariants::RUN_COMPLETED;
+use labrys_checker::Budget;
 use labrys_checker::verdict::Verdict;
 use labrys_checker::violation::{Violation, ViolationId};
-use labrys_checker::{Budget, Checker, is_path};
 use labrys_config::TestConfig;
 use labrys_config::run_directory::RunDirectory;
-use labrys_config::verdict::check_run_with;
 use labrys_import::memory::memory_budget_bytes;
 
 use super::child::tell;
 use super::{Message, RunRequest, Until};
+use crate::phases::HistoryCheck;
 
 /// Time limit of one check during a simulated run, which is paused meanwhile. Once a check reaches
 /// it, the run is only checked at its end. A higher limit would stop more runs early, but slow down
@@ -62,13 +61,13 @@ impl OnlineChecker {
         self.questions.load(Ordering::Relaxed)
     }
 
-    pub fn should_stop(&self, is_cancelled: &AtomicBool) -> bool {
+    pub fn should_stop(&self, check: &HistoryCheck, is_cancelled: &AtomicBool) -> bool {
         self.questions.fetch_add(1, Ordering::Relaxed);
         if self.has_given_up.load(Ordering::Relaxed) {
             return false;
         }
-        // The check at the end reports any error.
-        let Ok(verdict) = self.check(is_cancelled) else { return false };
+        // The check at the end of the part or of the run reports any error.
+        let Ok(verdict) = self.check(check, is_cancelled) else { return false };
         let ends_run = |violation: &Violation| match &self.request.until {
             Until::NewViolation => {
                 !self.request.is_known(&violation.id) && !self.may_be_listed_bug(violation)
@@ -90,7 +89,7 @@ impl OnlineChecker {
         self.stopped_by.set(id).is_ok()
     }
 
-    fn check(&self, is_cancelled: &AtomicBool) -> Result<Verdict> {
+    fn check(&self, check: &HistoryCheck, is_cancelled: &AtomicBool) -> Result<Verdict> {
         // A repetition gets the full time limit, because it must stop where the original did even
         // on a busy machine.
         let has_short_limit = self.config.capabilities().has_virtual_time
@@ -101,12 +100,15 @@ impl OnlineChecker {
         let budget = Budget { cancelled: Some(is_cancelled), ..Budget::unlimited() }
             .with_time_limit(&clock, time_limit)
             .with_memory_limit_bytes(memory_budget_bytes() / 2);
-        // A user's checker may rely on the final reads, which have not happened yet. Replace it
-        // with one that ignores operations.
-        let own: &[Arc<dyn Checker>] =
-            if is_path(self.config.checked_by()) { &[Arc::new(RUN_COMPLETED)] } else { &[] };
-        let verdict = check_run_with(&self.config, own, &self.directory.read_history()?, budget);
-        self.has_given_up.store(started.elapsed() >= time_limit, Ordering::Relaxed);
+        let verdict = check.so_far(budget);
+        // The finished parts of a long run are checked anyway, and their violations must stop it.
+        if started.elapsed() >= time_limit && !self.directory.is_long() {
+            self.has_given_up.store(true, Ordering::Relaxed);
+            if !has_short_limit {
+                let warning = "a check has reached --check-time-limit, so a violation no longer stops the run";
+                tell(Message::Warning(warning.to_owned()));
+            }
+        }
         verdict
     }
 

@@ -28,6 +28,7 @@ use labrys_faults::plan::{FaultKind, HANDOVERS, MINIMUM_INTERVAL_MS, TRIAL, Wind
 use labrys_faults::types::{DiskKind, Family};
 use labrys_seed::{Rng, Seed};
 use labrys_sort::SharedSort as _;
+use labrys_workloads::parts::{Division, SHORT_RUN};
 use labrys_workloads::{Sensitivity, lease, lock, register, watch};
 use rand::RngExt as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
@@ -389,6 +390,15 @@ impl<'a> Swarm<'a> {
         let may_compact = self.may_compact() && self.description.workloads.len() > 1;
         let mut names: Vec<&String> = self.description.workloads.iter().collect();
         names.retain(|name| *name != watch::NAME || !may_compact);
+        // Any other would end a long run early.
+        let has_parts = |name: &&String| {
+            labrys_workloads::entry(name)
+                .is_ok_and(|entry| !matches!(entry.division, Division::None))
+                && !self.description.models.contains_key(*name)
+        };
+        if self.given.time_limit > Some(SHORT_RUN) && names.iter().any(has_parts) {
+            names.retain(has_parts);
+        }
         if self.has_handovers {
             Swarm::keep_most_sensitive(&mut names);
         }

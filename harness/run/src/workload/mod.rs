@@ -11,7 +11,7 @@ use labrys_checker::{ModelId, is_path};
 use labrys_config::NO_WORKLOAD;
 use labrys_history::Value;
 use labrys_programs::{Program, Session};
-use labrys_workloads::generator::{BoxGenerator, GeneratorExt, clients, from_iter, phases};
+use labrys_workloads::generator::{BoxGenerator, GeneratorExt, phases};
 use labrys_workloads::{CheckedBy, Op, Workload, WorkloadEntry, WorkloadOptions};
 
 use crate::interpreter::Stop;
@@ -93,17 +93,10 @@ impl Source {
     /// Builds the generators. If the workload is a program and fails later, it stops the run
     /// through `stop`, and [`ensure_healthy`] returns the cause.
     pub fn start(&self, options: &WorkloadOptions, stop: &Stop) -> Result<Generators> {
-        let nothing = || clients(from_iter([])).boxed();
         let plain = |workload| Generators { setup: None, workload, session: None };
         Ok(match self {
             Source::BuiltIn(entry) => plain(labrys_workloads::build(entry.name, options)?),
-            Source::None => plain(Workload {
-                generator: nothing(),
-                prolonged: nothing(),
-                again: nothing(),
-                old_keys: nothing(),
-                final_generator: nothing(),
-            }),
+            Source::None => plain(Workload::none()),
             Source::Program(program) => {
                 options.validate()?;
                 let stop = stop.clone();
@@ -136,6 +129,8 @@ pub fn ensure_healthy(session: Option<&Session>) -> Result<()> {
 
 #[cfg(test)]
 mod broken;
+#[cfg(test)]
+mod long_runs;
 #[cfg(test)]
 pub(crate) mod simulated;
 #[cfg(test)]

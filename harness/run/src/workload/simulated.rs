@@ -9,12 +9,12 @@ use std::time::Duration;
 use labrys_checker::Budget;
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{Validity, Verdict};
-use labrys_config::TestOptions;
 use labrys_config::verdict::check_run;
+use labrys_config::{TestConfig, TestOptions};
 use labrys_faults::plan::Plan;
 use labrys_history::{Event, EventKind, History, Process};
 use labrys_seed::Seed;
-use labrys_workloads::generator::{self, GeneratorExt, Thread};
+use labrys_workloads::generator::{self, BoxGenerator, GeneratorExt, Thread};
 use labrys_workloads::testing::{End, Reply, Simulation};
 use labrys_workloads::{Op, Workload};
 
@@ -30,59 +30,88 @@ pub(crate) struct Moment {
     pub is_final_phase: bool,
 }
 
-/// Returns the verdict on a run without faults. `options` is TOML, and `system` performs each
-/// operation.
-pub(crate) fn run(options: &str, system: impl FnMut(Moment, &Op) -> Reply + 'static) -> Verdict {
-    let options =
-        TestOptions::parse(&format!("{options}\nnemesis = ['none']"), Path::new("test.toml"))
-            .unwrap();
-    let config = options.resolve(Seed(1)).unwrap();
-    let Workload { generator, again, old_keys, final_generator, .. } =
-        labrys_workloads::build(&config.workload, &config.workload_options()).unwrap();
-    let planned = announce(&config, &Plan::default(), config.node_names(), Duration::ZERO).unwrap();
-    let phases = [
-        (planned, generator),
-        (Observation::recovery(0, None), generator::phases(vec![again, old_keys]).boxed()),
-        (Observation::FinalReads { is_custom: false }, final_generator),
-    ];
-    let system = Rc::new(RefCell::new(system));
-    let count = Rc::new(Cell::new(0));
-    let mut events: Vec<Event> = Vec::new();
-    let mut now_ns: u64 = 0;
-    let mut retired = vec![0_u64; config.threads()];
-    for (phase, (start, generator)) in (0_u64..).zip(phases) {
-        events.push(start.draft().at(events.len() as u64, now_ns));
+/// Returns the configuration of a run without faults. `options` is TOML.
+pub(super) fn config_of(options: &str) -> TestConfig {
+    let text = format!("{options}\nnemesis = ['none']");
+    TestOptions::parse(&text, Path::new("test.toml")).unwrap().resolve(Seed(1)).unwrap()
+}
+
+/// The history of a run, phase by phase.
+pub(super) struct Recording<S> {
+    system: Rc<RefCell<S>>,
+    count: Rc<Cell<u64>>,
+    /// How many processes each thread has retired.
+    retired: Vec<u64>,
+    pub events: Vec<Event>,
+}
+
+impl<S: FnMut(Moment, &Op) -> Reply + 'static> Recording<S> {
+    /// Begins with the plan. `system` performs each operation.
+    pub fn new(config: &TestConfig, system: S) -> Recording<S> {
+        let planned = announce(config, &Plan::default(), config.node_names(), Duration::ZERO);
+        Recording {
+            system: Rc::new(RefCell::new(system)),
+            count: Rc::default(),
+            retired: vec![0; config.threads()],
+            events: vec![planned.unwrap().draft().at(0, 0)],
+        }
+    }
+
+    fn now_ns(&self) -> u64 {
+        self.events.last().unwrap().time_ns
+    }
+
+    pub fn observe(&mut self, seen: &Observation) {
+        self.events.push(seen.draft().at(self.events.len() as u64, self.now_ns()));
+    }
+
+    pub fn run(&mut self, generator: BoxGenerator, is_final_phase: bool) {
         // Each simulation counts events, time and processes from 0.
-        let first = events.len() as u64;
-        let origin_ns = now_ns;
-        let system = Rc::clone(&system);
-        let count = Rc::clone(&count);
-        let simulation = Simulation::new(config.threads()).reply_at(move |phase_ns, invocation| {
+        let (first, origin_ns) = (self.events.len() as u64, self.now_ns());
+        let (system, count) = (Rc::clone(&self.system), Rc::clone(&self.count));
+        let threads = self.retired.len();
+        let simulation = Simulation::new(threads).reply_at(move |phase_ns, invocation| {
             let Thread::Client(thread) = invocation.thread else {
                 unreachable!("there are no faults")
             };
-            let moment = Moment {
-                thread,
-                time_ns: origin_ns + phase_ns,
-                number: count.replace(count.get() + 1),
-                is_final_phase: phase > 0,
-            };
+            let number = count.replace(count.get() + 1);
+            let moment = Moment { thread, time_ns: origin_ns + phase_ns, number, is_final_phase };
             system.borrow_mut()(moment, &invocation.op)
         });
         let simulated = simulation.run(generator);
         assert_eq!(simulated.end, End::Exhausted);
         // A thread keeps its process, and so its session, from one phase to the next.
-        let retired_before = retired.clone();
+        let retired_before = self.retired.clone();
         for event in simulated.events {
             let number = event.process.number().unwrap();
-            let thread = number as usize % retired.len();
-            let process = Process::Client(number + retired_before[thread] * retired.len() as u64);
-            retired[thread] += u64::from(event.kind == EventKind::Info);
-            now_ns = origin_ns + event.time_ns;
-            events.push(Event { index: first + event.index, time_ns: now_ns, process, ..event });
+            let thread = number as usize % threads;
+            let process = Process::Client(number + retired_before[thread] * threads as u64);
+            self.retired[thread] += u64::from(event.kind == EventKind::Info);
+            let time_ns = origin_ns + event.time_ns;
+            self.events.push(Event { index: first + event.index, time_ns, process, ..event });
         }
     }
-    events.push(Observation::RunEnded.draft().at(events.len() as u64, now_ns));
+
+    /// Records the recovery, and runs the final phase of `workload`.
+    pub fn run_final_phase(&mut self, workload: Workload) {
+        self.observe(&Observation::recovery(0, None));
+        self.run(generator::phases(vec![workload.again, workload.old_keys]).boxed(), true);
+        self.observe(&Observation::FinalReads { is_custom: false });
+        self.run(workload.final_generator, true);
+    }
+}
+
+/// Returns the verdict on a run without faults. `options` is TOML, and `system` performs each
+/// operation.
+pub(crate) fn run(options: &str, system: impl FnMut(Moment, &Op) -> Reply + 'static) -> Verdict {
+    let config = config_of(options);
+    let mut workload =
+        labrys_workloads::build(&config.workload, &config.workload_options()).unwrap();
+    let mut recording = Recording::new(&config, system);
+    recording.run(std::mem::replace(&mut workload.generator, Workload::none().generator), false);
+    recording.run_final_phase(workload);
+    recording.observe(&Observation::RunEnded);
+    let events = recording.events;
     let check = |events: &[Event]| {
         check_run(&config, &History::new(events.to_vec()).unwrap(), Budget::unlimited()).unwrap()
     };

@@ -82,6 +82,7 @@ pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, Host
         HostWork::ListFiles { path } => json(list(&path).map_err(host.file_error(&path))?),
         HostWork::TextFiles(search) => json(host.text_files(&search)?),
         HostWork::SurveyData(survey) => json(host.survey_data(&survey)?),
+        HostWork::Usage { data } => json(host.usage(&data)?),
     })
 }
 

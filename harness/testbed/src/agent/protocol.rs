@@ -125,6 +125,7 @@ pub enum HostWork {
     ListFiles { path: PathBuf },
     TextFiles(labrys_host::FileSearch),
     SurveyData(labrys_host::DataSurvey),
+    Usage { data: PathBuf },
 }
 
 impl HostWork {

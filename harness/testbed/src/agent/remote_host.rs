@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use labrys_host::{
     DaemonSpec, DataSurvey, FileSearch, Host, HostError, ProcessIdentity, ProcessState, Signal,
-    SurveyedData, TextFile,
+    SurveyedData, TextFile, Usage,
 };
 use serde::de::DeserializeOwned;
 
@@ -164,6 +164,10 @@ impl Host for AgentConnection {
 
     fn survey_data(&self, survey: &DataSurvey) -> Result<SurveyedData, HostError> {
         self.call_host("survey the data directory", HostWork::SurveyData(survey.clone()))
+    }
+
+    fn usage(&self, data: &Path) -> Result<Option<Usage>, HostError> {
+        self.call_host("measure the node", HostWork::Usage { data: data.to_owned() })
     }
 
     fn write_file(&self, path: &Path, content: &[u8]) -> Result<(), HostError> {

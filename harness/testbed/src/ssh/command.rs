@@ -5,6 +5,7 @@
 //! whereas the child exits when its pipe closes.
 
 use std::path::Path;
+use std::time::Duration;
 
 use labrys_config::inventory::Login;
 use labrys_sanitize::shell;
@@ -17,9 +18,12 @@ pub(super) const SSH: &str = "ssh";
 /// or whatever the login shell's start-up files print.
 pub(super) const START: &str = "labrys-script-starts";
 
+/// How often ssh asks whether the machine is still there.
+const ALIVE_INTERVAL_S: u64 = 2;
+
 /// Returns the `ssh` arguments that run a [`script`] from standard input. sshd passes the command
 /// to the user's login shell, which may be fish or tcsh, so it has no syntax at all.
-pub(super) fn arguments(login: &Login) -> Vec<String> {
+pub(super) fn arguments(login: &Login, patience: Patience) -> Vec<String> {
     let own = [
         // Ignore the user's forwardings: a port in use would abort the connection.
         "ClearAllForwardings=yes",
@@ -29,7 +33,26 @@ pub(super) fn arguments(login: &Login) -> Vec<String> {
     ];
     let own = own.into_iter().flat_map(|option| ["-o", option]);
     let rest = own.chain([&login.target, "--", "sh", "-s"]).map(str::to_owned);
-    options(login).into_iter().chain(rest).collect()
+    patience.options().into_iter().chain(options(login)).chain(rest).collect()
+}
+
+/// How long ssh waits for a machine.
+#[derive(Clone, Copy)]
+pub(super) struct Patience {
+    pub connect: Duration,
+    /// Once it is connected, for any answer. That includes those of the login.
+    pub silence: Duration,
+}
+
+impl Patience {
+    pub fn options(self) -> Vec<String> {
+        let settings = [
+            format!("ConnectTimeout={}", self.connect.as_secs()),
+            format!("ServerAliveInterval={ALIVE_INTERVAL_S}"),
+            format!("ServerAliveCountMax={}", self.silence.as_secs().div_ceil(ALIVE_INTERVAL_S)),
+        ];
+        settings.into_iter().flat_map(|setting| ["-o".to_owned(), setting]).collect()
+    }
 }
 
 /// Returns the options of every connection to a machine. They override what a user's configuration
@@ -48,14 +71,11 @@ pub(super) fn options(login: &Login) -> Vec<String> {
     // Never prompt, and never trust an unknown host key.
     option("BatchMode=yes");
     option("StrictHostKeyChecking=yes");
-    // Use a private connection, which detects a dead peer before the agent's heartbeat times out.
+    // Use a private connection, whose timeouts are ours.
     option("ControlMaster=no");
     option("ControlPath=none");
     // A test machine needs no keys.
     option("ForwardAgent=no");
-    option("ConnectTimeout=5");
-    option("ServerAliveInterval=2");
-    option("ServerAliveCountMax=2");
     if let Some(known_hosts) = &login.known_hosts {
         option(&format!("UserKnownHostsFile=\"{}\"", known_hosts.display()));
         option("GlobalKnownHostsFile=/dev/null");
@@ -197,16 +217,23 @@ pub(super) fn explain(login: &Login, stderr: &str) -> (String, bool) {
              of a release, which `cargo xtask dist` builds"
         )
     } else if has("Could not resolve hostname") {
-        format!("cannot resolve {target}. Set its IP address in hosts.toml")
+        format!(
+            "cannot resolve {target}. Set its IP address in hosts.toml, or as HostName in ~/.ssh/config"
+        )
     } else {
         is_final = false;
         if ["Connection refused", "timed out", "No route to host", "unreachable"]
             .into_iter()
             .any(has)
         {
+            let slow = if has("timed out") {
+                " If it is only slow, raise ConnectTimeout in ~/.ssh/config"
+            } else {
+                ""
+            };
             format!(
                 "{target} cannot be reached at port {port} ({last}). Is the machine up, and is \
-                 sshd running?"
+                 sshd running?{slow}"
             )
         } else {
             format!("the connection to {target} failed: {last}")
@@ -234,12 +261,15 @@ mod tests {
 
     #[test]
     fn ssh_trusts_only_known_hosts_and_never_prompts() {
-        let all = arguments(&login()).join(" ");
+        let patience =
+            Patience { connect: Duration::from_secs(9), silence: Duration::from_secs(9) };
+        let all = arguments(&login(), patience).join(" ");
         for part in [
             "-o BatchMode=yes",
             "-o StrictHostKeyChecking=yes",
             "-o UserKnownHostsFile=\"/keys/known\"",
             "-o ControlPath=none",
+            "-o ConnectTimeout=9",
             "-i /keys/id",
             "-p 2222 -l u",
             "10.0.0.3 -- sh -s",

@@ -8,8 +8,10 @@
 //! `runs/RUN/NODE/` is removed once the run has ended and its logs are downloaded. See
 //! `docs/ssh.md`.
 
+mod awaited;
 mod command;
 mod configuration;
+mod discovery;
 mod installed;
 mod leftovers;
 pub(crate) mod preflight;
@@ -40,6 +42,8 @@ use crate::probe::Diagnosis;
 use crate::process::in_parallel;
 use crate::sockets::source_for;
 use crate::{FaultLink, Injectors, Installed, Machines, Outages, Testbed};
+pub use awaited::awaited_machines;
+pub use discovery::discover;
 use labrys_config::inventory::Machine;
 pub use leftovers::{Healing, LocalFiles, heal_machines};
 use preflight::HostChecks;

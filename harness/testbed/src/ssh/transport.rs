@@ -13,10 +13,11 @@ use std::time::Duration;
 
 use labrys_config::inventory::{Inventory, Login, Machine};
 
-use super::command::{SSH, START, arguments, explain, script};
+use super::awaited::Awaited;
+use super::command::{Patience, SSH, START, arguments, explain, script};
 use super::configuration::Configuration;
 use super::programs::Program;
-use crate::agent::{Channel, ConnectError, Transport, Watchdog};
+use crate::agent::{CONNECT_TIMEOUT, Channel, ConnectError, Transport, Watchdog};
 use crate::process::lock;
 
 /// Only this many bytes of ssh's standard error are kept, counted from the end.
@@ -38,6 +39,7 @@ const UPLOAD_CHUNK_BYTES: usize = 64 << 10;
 /// Runs a `labrys agent` subcommand on a machine over ssh.
 pub(super) struct SshTransport {
     login: Login,
+    configuration: Configuration,
     /// Labrys's working directory on the machine.
     directory: PathBuf,
     /// The programs to upload. The first one is executed.
@@ -66,6 +68,7 @@ impl SshTransport {
         let login = inventory.login(machine);
         let directory = inventory.directory().to_owned();
         Arc::new(SshTransport {
+            configuration: Configuration::of(&login),
             login,
             directory,
             programs: Arc::clone(programs),
@@ -96,12 +99,12 @@ impl SshTransport {
         ConnectError { reason: format!("{}: {problem}", self.login.name), is_final: true }
     }
 
-    fn start(&self) -> Result<Connection, ConnectError> {
+    fn start(&self, patience: Patience) -> Result<Connection, ConnectError> {
         let mut command = Command::new(if self.login.is_local { "sh" } else { SSH });
         if self.login.is_local {
             command.arg("-s").env_remove("SSH_CONNECTION");
         } else {
-            command.args(arguments(&self.login));
+            command.args(arguments(&self.login, patience));
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         // Use a separate process group: Ctrl-C is meant for the harness, which needs the connection
@@ -134,6 +137,7 @@ impl SshTransport {
         connection: &mut Connection,
         watchdog: &Watchdog,
     ) -> Result<(), ConnectError> {
+        let awaited = Awaited::login(&self.login.name);
         let mut remaining_bytes = GREETING_BYTES;
         let mut has_started = false;
         loop {
@@ -150,7 +154,7 @@ impl SshTransport {
                 // Read the error output before the caller kills `ssh`, which may not have written
                 // all of it yet.
                 let stderr = connection.stderr.recv_timeout(STDERR_TIMEOUT).unwrap_or_default();
-                let login = Configuration::of(&self.login).applied_to(&self.login);
+                let login = self.configuration.applied_to(&self.login);
                 let (reason, is_final) = explain(&login, &stderr);
                 return Err(ConnectError { reason, is_final });
             }
@@ -174,6 +178,7 @@ impl SshTransport {
                     return Err(self.fatal_error(&problem));
                 }
                 ["need", name] => {
+                    awaited.upload();
                     self.send(name, connection, watchdog)?;
                     watchdog.set_timeout(CHECKSUM_TIMEOUT);
                 }
@@ -253,7 +258,15 @@ impl Transport for Arc<SshTransport> {
         let is_verified = self.is_verified.load(Ordering::Relaxed);
         let script =
             script(&self.directory, &self.programs, is_verified, self.login.sudo, &self.arguments);
-        let mut connection = self.start()?;
+        let patience = if is_verified {
+            self.configuration.later_patience()
+        } else {
+            let patience = self.configuration.first_patience();
+            // ssh should give up first, because it knows why.
+            watchdog.set_timeout(patience.connect + CONNECT_TIMEOUT);
+            patience
+        };
+        let mut connection = self.start(patience)?;
         let child = Arc::clone(&connection.child);
         watchdog.on_close(move || end(&child));
         // If this fails, ssh has exited, and its output says why.
@@ -261,17 +274,13 @@ impl Transport for Arc<SshTransport> {
         self.upload_programs(&mut connection, watchdog).inspect_err(|_| end(&connection.child))?;
         self.is_verified.store(true, Ordering::Relaxed);
         let Connection { child, input, output, stderr } = connection;
-        let login = self.login.clone();
+        let login = self.configuration.applied_to(&self.login);
         Ok(Channel {
             writer: Box::new(input),
             reader: Box::new(output),
             close_reason: Box::new(move || {
                 end(&child);
-                explain(
-                    &Configuration::of(&login).applied_to(&login),
-                    &stderr.recv_timeout(STDERR_TIMEOUT).unwrap_or_default(),
-                )
-                .0
+                explain(&login, &stderr.recv_timeout(STDERR_TIMEOUT).unwrap_or_default()).0
             }),
         })
     }

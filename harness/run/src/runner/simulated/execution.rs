@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::environment;
+use crate::phases::HistoryCheck;
 use crate::phases::{Ran, Recorded, Setup};
 use crate::runner::child::{self, Listener, Message, tell};
 use crate::runner::online_checker::OnlineChecker;
@@ -64,6 +65,8 @@ pub(crate) struct Execution {
     pub supervision: Config,
     pub directory: RunDirectory,
     pub online_checker: OnlineChecker,
+    /// It lacks the user's model, which is loaded only for the verdict.
+    check: HistoryCheck,
     /// The values of the description's references, which the harness could not look up.
     resolved: Resolved,
     /// The trace, unless the request names a file for it.
@@ -147,6 +150,7 @@ impl Execution {
         Ok(Execution {
             supervision,
             online_checker: OnlineChecker::new(request, config, directory),
+            check: HistoryCheck::new(config, &[], directory)?,
             resolved: system.description.resolved.clone(),
             directory: directory.clone(),
             _trace: trace,
@@ -175,6 +179,7 @@ impl Execution {
         Ok(Execution {
             supervision,
             online_checker: OnlineChecker::new(&request, config, &directory),
+            check: HistoryCheck::new(config, &[], &directory)?,
             resolved: self.resolved.clone(),
             directory,
             _trace: trace,
@@ -267,7 +272,7 @@ impl Execution {
                     questions.read_exact(&mut [0])?;
                     answers.write_all(&[self
                         .online_checker
-                        .should_stop(&AtomicBool::new(false))
+                        .should_stop(&self.check, &AtomicBool::new(false))
                         .into()])?;
                 }
             });

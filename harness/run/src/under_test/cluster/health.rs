@@ -401,7 +401,12 @@ impl Cluster {
     /// different exits can look identical. The watcher already reports each exit only once. The
     /// first call also reports the groups.
     pub(super) fn deduplicate(&self, observations: Vec<Observation>) -> Vec<Observation> {
+        /// A digest is hardly ever seen twice, so the old ones need not fill the memory.
+        const MAX_REPORTED: usize = 20_000;
         let mut reported = lock(&self.reported);
+        if reported.len() > MAX_REPORTED {
+            reported.retain(|seen| !matches!(seen, Observation::Digest { .. }));
+        }
         let is_new = |observation: &Observation| {
             let mut identity = observation.clone();
             if let Observation::Invariant { age_ms, .. } = &mut identity {

@@ -21,6 +21,7 @@ mod replicas;
 mod steps;
 mod traffic;
 mod unlisted_logs;
+mod usage;
 mod working_directory;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -14,7 +14,7 @@ use rustix::io::Errno;
 
 use crate::agent::CONNECT_TIMEOUT;
 use crate::process::{end_with_this_thread, eventually, lock};
-use crate::ssh::command::{SSH, options};
+use crate::ssh::command::{Patience, SSH, options};
 use crate::ssh::configuration::Configuration;
 
 /// Time for a connection from the far end of ssh. It allows for one lost SYN.
@@ -65,7 +65,11 @@ impl Route {
     /// Creates the route of an ssh command line that ends with `rest`.
     pub fn new(login: &Login, rest: &[&str]) -> Route {
         let rest = rest.iter().map(|word| (*word).to_owned());
-        let arguments = options(login).into_iter().chain(rest).collect();
+        // A stalled tunnel must end soon, because the system is not to blame for that outage.
+        let configuration = Configuration::of(login);
+        let connect = configuration.first_patience().connect;
+        let patience = Patience { connect, ..configuration.later_patience() };
+        let arguments = patience.options().into_iter().chain(options(login)).chain(rest).collect();
         Route { arguments, socket: Mutex::default(), breaks: Arc::default() }
     }
 
