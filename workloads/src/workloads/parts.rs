@@ -24,7 +24,7 @@ use crate::shared::Shared;
 /// A run with this time limit is divided only if the memory demands it.
 pub const SHORT_RUN: Duration = Duration::from_secs(300);
 
-/// One in so many operations reads a retired key. With the default of 200 operations on a key,
+/// One in so many operations reads a retired key. With 200 operations on a key,
 /// each is read twice on average.
 const LATE_READ_ONE_IN: u64 = 100;
 

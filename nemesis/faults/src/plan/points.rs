@@ -23,9 +23,9 @@ const OPERATIONS: [&str; 9] = [
     "write",
 ];
 
-/// Half of 2⁶⁴ divided by the golden ratio. The consecutive multiples of that are spread evenly
-/// modulo 2⁶⁴, and only every second default run has trials.
-const STEP_PER_SEED: u64 = 0x9E37_79B9_7F4A_7C15 / 2;
+/// Half of 2⁶⁴ times the golden ratio. Only every second default run has trials, or every third if
+/// the system has handovers, and both those multiples are spread evenly modulo 2⁶⁴.
+const STEP_PER_SEED: u64 = 0x9E37_79B9_7F4A_7C15 / 2 + (1 << 63);
 
 /// The first seed of a series that has trials, if the series begins at 1.
 const SEED_AT_START: u64 = 2;
