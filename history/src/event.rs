@@ -290,13 +290,14 @@ impl<'e> EventRef<'e> {
     }
 
     /// Returns whether this event shows that the history comes from a Labrys run. Such events are
-    /// the observer's `run-started`, `run-ended`, and `leader`, with which a simulated run begins.
+    /// the observer's `run-started`, `part-began`, `run-ended`, and `leader`, with which a
+    /// simulated run begins.
     #[must_use]
     pub fn marks_run(self) -> bool {
         let is_observer = matches!(self.process, Process::Named(name) if name == Process::OBSERVER);
         is_observer
             && self.kind == EventKind::Info
-            && matches!(self.f.as_str(), "run-started" | "leader" | "run-ended")
+            && matches!(self.f.as_str(), "run-started" | "part-began" | "leader" | "run-ended")
     }
 }
 

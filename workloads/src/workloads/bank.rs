@@ -68,15 +68,13 @@ pub(crate) fn read(balance: i64) -> Op {
     )
 }
 
-/// Returns the read of a workload with these options, whose accounts no transfer can overdraw.
-pub(crate) fn read_under(options: &WorkloadOptions) -> Op {
-    // The final phase makes one more transfer.
-    let transfers = i64::try_from(options.ops_per_key).unwrap_or(i64::MAX).saturating_add(1);
-    read(transfers.saturating_mul(MAX_AMOUNT))
-}
-
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
-    let read = read_under(options);
+    // The final phase makes one more transfer.
+    let balance = i64::try_from(options.ops_per_key)
+        .unwrap_or(i64::MAX)
+        .saturating_add(1)
+        .saturating_mul(MAX_AMOUNT);
+    let read = read(balance);
     let last = read.clone();
     let operations = move |_: &Value, seed: Seed, _| {
         let transfers = from_fn(seed.fork("transfers"), transfer).boxed();

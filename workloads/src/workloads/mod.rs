@@ -52,7 +52,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: register::build,
         weaker: None,
         probe: |key| register::read().on_key(key),
-        division: Division::ByKeys(|_, key| register::read().on_key(key)),
+        division: Division::ByKeys,
     },
     WorkloadEntry {
         name: lease::NAME,
@@ -77,7 +77,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: transactions::list_append,
         weaker: None,
         probe: transactions::read,
-        division: Division::ByKeys(|_, key| transactions::read(key)),
+        division: Division::ByKeys,
     },
     WorkloadEntry {
         name: transactions::RW_REGISTER,
@@ -88,7 +88,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: transactions::rw_register,
         weaker: None,
         probe: transactions::read,
-        division: Division::ByKeys(|_, key| transactions::read(key)),
+        division: Division::ByKeys,
     },
     WorkloadEntry {
         name: lock::NAME,
@@ -99,7 +99,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: lock::build,
         weaker: None,
         probe: |key| register::read().on_key(key),
-        division: Division::ByKeys(|_, key| register::read().on_key(key)),
+        division: Division::ByKeys,
     },
     WorkloadEntry {
         name: watch::NAME,
@@ -122,7 +122,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: additions::set,
         weaker: Some((ModelId::SetFull, eventual::set)),
         probe: |key| additions::read_set().on_key(key),
-        division: Division::ByKeys(|_, key| additions::read_set().on_key(key)),
+        division: Division::ByKeys,
     },
     WorkloadEntry {
         name: additions::COUNTER,
@@ -133,7 +133,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: additions::counter,
         weaker: Some((ModelId::EventualCounter, eventual::counter)),
         probe: |key| additions::read_counter().on_key(key),
-        division: Division::ByKeys(|_, key| additions::read_counter().on_key(key)),
+        division: Division::ByKeys,
     },
     WorkloadEntry {
         name: bank::NAME,
@@ -144,7 +144,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: bank::build,
         weaker: None,
         probe: |key| bank::read(0).on_key(key),
-        division: Division::ByKeys(|options, key| bank::read_under(options).on_key(key)),
+        // Only a read after the recovery shows a lost transfer, and no part has that of an old key.
+        division: Division::None,
     },
     WorkloadEntry {
         name: additions::QUEUE,
@@ -166,7 +167,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: sessions::build,
         weaker: None,
         probe: |key| register::read().on_key(key),
-        division: Division::ByKeys(|_, key| register::read().on_key(key)),
+        division: Division::ByKeys,
     },
     WorkloadEntry {
         name: additions::IDS,
@@ -211,7 +212,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         build: conditional::build,
         weaker: None,
         probe: |key| conditional::get().on_key(key),
-        division: Division::ByKeys(|_, key| conditional::get().on_key(key)),
+        division: Division::ByKeys,
     },
 ];
 

@@ -14,7 +14,7 @@ use labrys_seed::Rng;
 use rand::RngExt as _;
 
 use super::old_keys::keys_of;
-use super::{Workload, WorkloadOptions};
+use super::{Workload, WorkloadEntry, WorkloadOptions};
 use crate::Op;
 use crate::generator::{
     BoxGenerator, Context, Generator, GeneratorExt, Invocation, Peek, clients, repeat, with_retries,
@@ -36,12 +36,12 @@ const CLOSING_PATIENCE: Duration = Duration::from_millis(500);
 const POLL_NS: u64 = 10_000_000;
 
 /// How a long run of a workload is divided.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Division {
     /// It is not, because no plain read shows all that a key must still hold.
     None,
-    /// Each part has keys of its own. This returns the read of one.
-    ByKeys(fn(&WorkloadOptions, Value) -> Op),
+    /// Each part has keys of its own, and the workload's [probe](WorkloadEntry::probe) reads one.
+    ByKeys,
     /// The keys stay, and the check remembers the results, which must all differ.
     ByResults,
 }
@@ -70,7 +70,8 @@ pub struct Parts(Shared<State>);
 
 struct State {
     options: WorkloadOptions,
-    division: Division,
+    /// The read of a key, if each part has keys of its own.
+    read: Option<fn(Value) -> Op>,
     build: Build,
     borders: Arc<dyn Borders>,
     workload: Workload,
@@ -107,13 +108,13 @@ impl Parts {
     /// Builds the first part. A run that ends within it has the operations of `build(options)`.
     pub fn new(
         options: &WorkloadOptions,
-        division: Division,
+        entry: &WorkloadEntry,
         mut build: Build,
         borders: Arc<dyn Borders>,
     ) -> Parts {
         Parts(Shared::new(State {
             options: options.clone(),
-            division,
+            read: (entry.division == Division::ByKeys).then_some(entry.probe),
             workload: build(options),
             build,
             borders,
@@ -159,9 +160,7 @@ impl Parts {
 
 impl State {
     fn reads(&self, keys: std::ops::Range<i64>) -> Option<BoxGenerator> {
-        let Division::ByKeys(read) = self.division else { return None };
-        let options = self.options.clone();
-        Some(with_retries(keys.map(move |key| read(&options, Value::Int(key)))).boxed())
+        Some(with_retries(keys.map(Value::Int).map(self.read?)).boxed())
     }
 
     fn retire_keys(&mut self) {
@@ -191,12 +190,12 @@ impl State {
 
     fn late_read(&mut self) -> Option<Op> {
         self.taken += 1;
-        let Division::ByKeys(read) = self.division else { return None };
+        let read = self.read?;
         if self.first_key == 0 || !self.taken.is_multiple_of(LATE_READ_ONE_IN) {
             return None;
         }
         let key = self.rng.random_range(0..self.first_key);
-        (!self.unsettled.contains(&key)).then(|| read(&self.options, Value::Int(key)))
+        (!self.unsettled.contains(&key)).then(|| read(Value::Int(key)))
     }
 }
 
@@ -245,10 +244,7 @@ impl Generator for Parts {
             return state.workload.generator.update(context, event);
         }
         state.open -= 1;
-        let keys = match state.division {
-            Division::ByKeys(_) => keys_of(event),
-            Division::None | Division::ByResults => Vec::new(),
-        };
+        let keys = if state.read.is_some() { keys_of(event) } else { Vec::new() };
         let last_key = keys.iter().filter_map(Value::as_int).max();
         match &mut state.stage {
             // The workload does not know of the late reads.

@@ -110,6 +110,7 @@ impl PartsCheck {
             Ok(part) => self.add(part, false),
             Err(error) => {
                 self.summary.parts = number;
+                self.retired.forget_last_part();
                 Some(self.doubt(number, &format!("{error:#}")))
             }
         };
@@ -182,6 +183,9 @@ impl PartsCheck {
         let follows = number == self.checked() + 1 && first_index == self.next_index;
         let gap =
             (!follows).then(|| self.doubt(self.checked() + 1, "events before it are missing"));
+        if !follows {
+            self.retired.forget_last_part();
+        }
         self.next_index = last_index.saturating_add(1);
         self.blank = part.with_events(Vec::new());
         self.summary.add(&part);

@@ -17,8 +17,8 @@ use rustc_hash::FxHashSet;
 /// What is remembered of the finished parts.
 #[derive(Default)]
 pub(super) struct Retired {
-    /// The number of each part, by its first key.
-    parts: BTreeMap<i64, u32>,
+    /// The number of each part, by its first key; `None` if events on those keys are missing.
+    parts: BTreeMap<i64, Option<u32>>,
     /// For each key, a hash of the result of its last read, unless it has had a suspect since.
     results: BTreeMap<i64, u64>,
     /// Runs of consecutive IDs: by a hash of the key and the first ID, the last ID and the part.
@@ -95,7 +95,7 @@ impl Retired {
             return None;
         }
         sorted.changed.insert(key);
-        self.parts.range(..=key).next_back().map(|(_, number)| *number)
+        self.parts.range(..=key).next_back().and_then(|(_, number)| *number)
     }
 
     fn part_with_id(&self, operation: &Operation<'_>) -> Option<u32> {
@@ -114,13 +114,19 @@ impl Retired {
             self.results.remove(key);
         }
         // The parts after the final reads have no keys of their own.
-        self.parts.entry(first_key).or_insert(number);
+        self.parts.entry(first_key).or_insert(Some(number));
         let mut seen = observations(part);
         let Some((retired, _)) = seen.find(|(_, seen)| *seen == Observation::KeysRetired) else {
             return;
         };
         let reads = part.each_operation().filter(|it| it.invoke_index() > retired.index);
         self.results.extend(reads.filter_map(|read| key_of(&read).zip(result_of(&read))));
+    }
+
+    /// Notes that events are missing after the last part. They may have written its keys, or the
+    /// next ones, so nothing that a read of those returns is a violation.
+    pub fn forget_last_part(&mut self) {
+        self.parts.last_entry().into_iter().for_each(|mut last| *last.get_mut() = None);
     }
 
     fn add_ids(&mut self, part: &History, number: u32) {

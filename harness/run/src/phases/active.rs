@@ -707,7 +707,7 @@ fn in_parts(
         let generator = entry.reading_after_restarts(workload.generator, options, is_restart);
         Workload { generator, ..workload }
     };
-    Parts::new(options, length.division, Box::new(build), length.clone())
+    Parts::new(options, entry, Box::new(build), length.clone())
 }
 
 /// Returns a function that tells whether an event is the end of a fault that has restarted all

@@ -45,7 +45,6 @@ pub(super) struct Length {
     directory: RunDirectory,
     check: Arc<HistoryCheck>,
     progress: watch::Sender<Progress>,
-    pub division: Division,
     /// Why the run is not divided, once that is known.
     obstacle: OnceLock<Option<String>>,
     part_bytes: u64,
@@ -67,18 +66,16 @@ impl Length {
         let is_real = !config.capabilities().has_virtual_time;
         let budget_bytes = if is_real { memory_budget_bytes() as u64 } else { u64::MAX };
         let most_bytes = if config.time_limit > SHORT_RUN { PART_BYTES } else { u64::MAX };
-        let division = division_of(config, workload, check);
-        let obstacle = match &division {
+        let obstacle = match obstacle_to_parts(config, workload, check) {
             // A user's model is asked when there are operations to show it.
-            Ok(_) if !check.own_checkers().is_empty() => OnceLock::new(),
-            division => division.clone().err().into(),
+            None if !check.own_checkers().is_empty() => OnceLock::new(),
+            known => known.into(),
         };
         Length {
             recorder: Arc::clone(recorder),
             directory: directory.clone(),
             check: Arc::clone(check),
             progress: progress.clone(),
-            division: division.unwrap_or(Division::None),
             obstacle,
             part_bytes: most_bytes.min(budget_bytes / PART_DIVISOR),
             whole_bytes: if is_real { budget_bytes / WHOLE_DIVISOR } else { SIMULATED_BYTES },
@@ -149,30 +146,29 @@ impl Length {
     }
 }
 
-/// Returns how a run is divided, or why it is not.
-fn division_of(
+/// Returns why a run cannot be divided, as far as its options tell.
+fn obstacle_to_parts(
     config: &TestConfig,
     workload: &Source,
     check: &HistoryCheck,
-) -> Result<Division, String> {
+) -> Option<String> {
     let own = check.own_checkers();
     let Source::BuiltIn(entry) = workload else {
-        return Err("Labrys can retire the keys only of a built-in workload".to_owned());
+        return Some("Labrys can retire the keys only of a built-in workload".to_owned());
     };
     let is_usual_model = config.checked_by() == entry.checked_by.name()
         || ModelId::named(config.checked_by()) == Some(ModelId::Register);
-    let obstacle = match entry.division {
+    Some(match entry.division {
         _ if config.capabilities().has_virtual_time => "it is simulated".to_owned(),
         _ if config.has_command() => "it has a command".to_owned(),
         _ if own.iter().any(|checker| checker.needs_whole_history()) => {
             "the user's `check` gets the whole history".to_owned()
         }
-        Division::None => format!("the workload `{}` has no plain read of a whole key", entry.name),
-        Division::ByKeys(_) if !own.is_empty() => return Ok(entry.division),
-        division if is_usual_model => return Ok(division),
+        Division::None => format!("the keys of the workload `{}` cannot be retired", entry.name),
+        Division::ByKeys if !own.is_empty() => return None,
+        _ if is_usual_model => return None,
         _ => format!("the model `{}` needs the whole history", config.checked_by()),
-    };
-    Err(obstacle)
+    })
 }
 
 impl Borders for Length {

@@ -392,8 +392,7 @@ impl<'a> Swarm<'a> {
         names.retain(|name| *name != watch::NAME || !may_compact);
         // Any other would end a long run early.
         let has_parts = |name: &&String| {
-            labrys_workloads::entry(name)
-                .is_ok_and(|entry| !matches!(entry.division, Division::None))
+            labrys_workloads::entry(name).is_ok_and(|entry| entry.division != Division::None)
                 && !self.description.models.contains_key(*name)
         };
         if self.given.time_limit > Some(SHORT_RUN) && names.iter().any(has_parts) {

@@ -69,7 +69,7 @@ fn record(
     });
     let entry = labrys_workloads::entry(&config.workload).unwrap();
     let build = Box::new(|options: &_| entry.build_under(options));
-    let parts = Parts::new(&config.workload_options(), entry.division, build, borders.clone());
+    let parts = Parts::new(&config.workload_options(), entry, build, borders.clone());
     let mut recording = Recording::new(config, move |moment, op| {
         operations.fetch_add(1, Relaxed);
         system(moment, op)
@@ -177,8 +177,10 @@ fn reply(map: &InMemory, moment: Moment, op: &Op) -> Reply {
 }
 
 fn with_keys() -> impl Iterator<Item = String> {
-    let entries = WORKLOADS.iter().filter(|entry| matches!(entry.division, Division::ByKeys(_)));
-    entries.map(|entry| format!("workload = '{}'", entry.name))
+    let entries = WORKLOADS.iter().filter(|entry| entry.division == Division::ByKeys);
+    let weaker = ["read-committed", "snapshot-isolation"]
+        .map(|level| format!("workload = 'list-append'\nconsistency = '{level}'"));
+    entries.map(|entry| format!("workload = '{}'", entry.name)).chain(weaker)
 }
 
 #[test]
@@ -210,8 +212,8 @@ fn the_loss_of_old_keys_is_found_whenever_it_happens() {
                     moment.time_ns > erased_ms * MS && keys(op).iter().all(|key| *key < 6);
                 reply(if is_lost { &empty } else { &map }, moment, op)
             });
-            // A session that has not seen a write may miss it, and an empty bank is in balance.
-            if !["sessions", "bank"].iter().any(|name| options.contains(name)) {
+            // A weaker level allows a read of the empty state.
+            if !["sessions", "consistency"].iter().any(|word| options.contains(word)) {
                 assert_eq!(verdict.validity, Validity::Invalid, "{options} at {erased_ms} ms");
             }
         }

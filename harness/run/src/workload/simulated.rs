@@ -49,11 +49,12 @@ impl<S: FnMut(Moment, &Op) -> Reply + 'static> Recording<S> {
     /// Begins with the plan. `system` performs each operation.
     pub fn new(config: &TestConfig, system: S) -> Recording<S> {
         let planned = announce(config, &Plan::default(), config.node_names(), Duration::ZERO);
+        let started = Observation::RunStarted { unix_us: 0, version: None };
         Recording {
             system: Rc::new(RefCell::new(system)),
             count: Rc::default(),
             retired: vec![0; config.threads()],
-            events: vec![planned.unwrap().draft().at(0, 0)],
+            events: vec![started.draft().at(0, 0), planned.unwrap().draft().at(1, 0)],
         }
     }
 
