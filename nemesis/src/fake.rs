@@ -498,6 +498,7 @@ pub(crate) fn groups() -> Vec<labrys_faults::types::Group> {
             name: name.to_owned(),
             role: role.to_owned(),
             nodes: numbers.map(|number| format!("n{number}")).collect(),
+            has_known_leader: role == "shard",
         };
     vec![
         group("shard-1", "shard", 1..4),

@@ -1,9 +1,12 @@
 //! `labrys report`: rebuilds the report of a run, or the index of a directory of runs.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::anyhow;
+use labrys_checker::invariants::RUN_COMPLETED;
 use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
+use labrys_checker::{Checker, is_path};
 use labrys_config::TestConfig;
 use labrys_config::error::chain;
 use labrys_config::files::from_here;
@@ -109,16 +112,27 @@ fn check_parts(config: &TestConfig, directory: &RunDirectory) -> Result<(), Fail
     if directory.is_held() {
         return Err(Failure::usage(anyhow!("the run is not over. Watch it with `labrys serve`")));
     }
-    eprintln!("labrys: the run was interrupted before its verdict; checking its parts");
+    // A program that a run directory merely names is never executed.
+    let has_own_model = is_path(config.checked_by());
+    if has_own_model && !directory.has_verdict() {
+        return Err(Failure::usage(anyhow!(
+            "the run was interrupted before its verdict, and its model is a program. Use `labrys \
+             check` with --model and --report"
+        )));
+    }
+    eprintln!("labrys: the run was interrupted before its end; checking its parts");
+    let stand_in: &[Arc<dyn Checker>] =
+        if has_own_model { &[Arc::new(RUN_COMPLETED)] } else { &[] };
     let parts = directory.parts();
-    let mut check = PartsCheck::new(parts.clone(), spec_of(config).map_err(Failure::usage)?, &[]);
+    let spec = spec_of(config).map_err(Failure::usage)?;
+    let mut check = PartsCheck::new(parts.clone(), spec, stand_in);
     for _ in 0..parts.count() {
         check.check_next();
     }
     let last = directory.read_last_part().map_err(Failure::usage)?;
     let (verdict, outline) = check.finish(last).map_err(Failure::usage)?;
-    directory
-        .write_verdict(&verdict)
-        .and_then(|()| parts.write_outline(&outline))
-        .map_err(Failure::of)
+    if !has_own_model {
+        directory.write_verdict(&verdict).map_err(Failure::of)?;
+    }
+    parts.write_outline(&outline).map_err(Failure::of)
 }

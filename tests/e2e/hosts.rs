@@ -677,12 +677,12 @@ fn names_that_ssh_knows_are_enough_and_a_slow_login_is_waited_for() {
 
     machines.here("rm woken");
     machines.write("ssh_config", &format!("ConnectTimeout 1\n{slow}{configuration}"));
-    machines.run(test).expect_one_clear_error(ENVIRONMENT, &["vm3", "ConnectTimeout"]);
+    machines.run(test).expect_code(ENVIRONMENT).expect_words(&["vm3: ", "ConnectTimeout"]);
 
     // As Vagrant writes it.
     let careless = "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\n";
     machines.write("ssh_config", &format!("{careless}{configuration}"));
-    machines.run(test).expect_one_clear_error(ENVIRONMENT, &["host key", "ssh-keyscan"]);
+    machines.run(test).expect_code(ENVIRONMENT).expect_words(&["host key", "ssh-keyscan"]);
     machines.here("mkdir .ssh; cp known_hosts .ssh");
     machines.run("doctor --hosts vm1,vm2,vm3").expect_code(0);
 }

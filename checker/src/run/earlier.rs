@@ -8,6 +8,12 @@ use super::invariants::outcomes;
 use crate::types::earlier::Earlier;
 
 impl Earlier {
+    /// Returns what a part needs unless it is the last. It lacks the faults of old outages.
+    #[must_use]
+    pub fn without_outages(&self) -> Earlier {
+        Earlier { outages: Vec::new(), ..self.clone() }
+    }
+
     /// Returns what the part after `part` needs, given that this is what `part` has needed.
     #[must_use]
     pub fn after(&self, part: &History) -> Earlier {

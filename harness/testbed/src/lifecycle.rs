@@ -6,6 +6,7 @@
 //! each exit. The harness and the nemesis both start and signal daemons, so both append to this
 //! file.
 
+use std::collections::HashMap;
 use std::ops::Range;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -118,6 +119,23 @@ pub fn starts(host: &dyn Host, directory: &Path) -> Result<Vec<(ProcessIdentity,
     Ok(events.into_iter().filter_map(start).collect())
 }
 
+/// How much of the files behind [`exits`] and [`starts`] has been seen on real nodes.
+#[derive(Clone, Copy, Default)]
+pub struct Position([u64; 2]);
+
+impl Position {
+    /// Moves to the end of the files, and returns whether they have grown.
+    pub fn advance(&mut self, host: &dyn Host, directory: &Path) -> Result<bool, HostError> {
+        let before = self.0;
+        for (offset, path) in
+            self.0.iter_mut().zip([directory.join(LIFECYCLE), ORPHANS_FILE.into()])
+        {
+            *offset += empty_if_missing(host.read_file_from(&path, *offset))?.len() as u64;
+        }
+        Ok(self.0 != before)
+    }
+}
+
 /// Returns the exits that `events` lack. In a simulated run, the simulator reaps orphans in place
 /// of init.
 fn exits_seen_by_supervisor(events: &[LifecycleEvent]) -> Vec<LifecycleEvent> {
@@ -140,30 +158,29 @@ fn exit_seen_by_supervisor(process: ProcessIdentity) -> Option<LifecycleEvent> {
 }
 
 fn exits_in(events: &[LifecycleEvent], orphans: &[LifecycleEvent]) -> Vec<DaemonExit> {
-    let log_range_of = |target: ProcessIdentity| {
-        let starts = events.iter().filter_map(|event| match event {
-            LifecycleEvent::Start { process, log_bytes, .. } => Some((*process, *log_bytes)),
-            _ => None,
-        });
-        let mut offsets =
-            starts.skip_while(|(process, _)| *process != target).map(|(_, offset)| offset);
-        Some(offsets.next()?..offsets.next().unwrap_or(u64::MAX))
-    };
-    let signals_to = |target: ProcessIdentity| {
-        events.iter().filter_map(move |event| match event {
-            LifecycleEvent::Signal { process, signal, .. } if *process == target => Some(*signal),
-            _ => None,
-        })
-    };
+    let mut log_ranges: HashMap<ProcessIdentity, Range<u64>> = HashMap::new();
+    let mut signals: HashMap<ProcessIdentity, Vec<Signal>> = HashMap::new();
+    let mut next_start = u64::MAX;
+    for event in events.iter().rev() {
+        match *event {
+            LifecycleEvent::Start { process, log_bytes, .. } => {
+                log_ranges.insert(process, log_bytes..next_start);
+                next_start = log_bytes;
+            }
+            LifecycleEvent::Signal { process, signal, .. } => {
+                signals.entry(process).or_default().push(signal);
+            }
+            LifecycleEvent::Exit { .. } => {}
+        }
+    }
+    let signals_to = |process| signals.get(&process).into_iter().flatten().copied();
     let mut exits: Vec<DaemonExit> = Vec::new();
     for event in events.iter().chain(orphans) {
         let LifecycleEvent::Exit { process, exit_code, killed_by, unix_ms } = *event else {
             continue;
         };
-        let Some(log_range) = log_range_of(process) else { continue };
-        if exits.iter().any(|known| known.process == process) {
-            continue;
-        }
+        // An exit may have been seen twice.
+        let Some(log_range) = log_ranges.remove(&process) else { continue };
         // The status is unknown if the parent died first. Assume that the signal worked.
         let is_unseen = exit_code.is_none() && killed_by.is_none();
         let was_caused_by = |signal: Signal| {
@@ -190,7 +207,11 @@ pub(crate) fn unix_ms() -> u64 {
 
 /// Reads a file. A missing file reads as empty.
 pub fn read_if_present(host: &dyn Host, path: &Path) -> Result<Vec<u8>, HostError> {
-    match host.read_file(path) {
+    empty_if_missing(host.read_file(path))
+}
+
+fn empty_if_missing(read: Result<Vec<u8>, HostError>) -> Result<Vec<u8>, HostError> {
+    match read {
         Err(HostError::File { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
             Ok(Vec::new())
         }

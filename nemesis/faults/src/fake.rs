@@ -13,6 +13,7 @@ pub(crate) fn groups() -> Vec<Group> {
     let group = |name: &str, role: &str, numbers: std::ops::Range<u8>| Group {
         name: name.to_owned(),
         role: role.to_owned(),
+        has_known_leader: role == "shard",
         nodes: numbers.map(|number| format!("n{number}")).collect(),
     };
     vec![

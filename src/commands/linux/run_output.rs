@@ -114,7 +114,7 @@ pub fn print_caveats(runs: &[RunResult], system: &System) {
 }
 
 /// Returns a line with the styles of the runs, and the changes of leader that they have seen.
-fn line_of_styles(runs: &[RunResult]) -> String {
+pub fn line_of_styles(runs: &[RunResult]) -> String {
     let mut styles: BTreeMap<Style, usize> = BTreeMap::new();
     let mut leader_changes = None;
     for directory in runs.iter().filter_map(|run| run.directory().ok()) {

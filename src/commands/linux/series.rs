@@ -225,6 +225,8 @@ pub fn run(
         run_output::print_more_seeds(options, &first, runs.len());
     } else if !validity.counts() {
         println!("{}", runs::TOO_MANY_MISSED);
+    } else if runs.len() > 2 {
+        print!("{}", run_output::line_of_styles(&runs));
     }
     let campaign = directory.as_ref().map(RunDirectory::campaign);
     match write_list(&first.out.join(&first.name), options, campaign.as_deref(), &runs) {

@@ -92,6 +92,7 @@ pub fn run(mut arguments: Arguments) -> Outcome {
     {
         *link = target;
     }
+    arguments.options.hosts.iter_mut().try_for_each(super::machines::discover)?;
     let arguments = &arguments;
     let request = request(arguments).map_err(Failure::usage)?;
     let (config, _) = request.configure().map_err(Failure::usage)?;

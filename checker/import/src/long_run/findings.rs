@@ -62,6 +62,10 @@ impl Findings {
         doubt
     }
 
+    pub fn has_violation(&self) -> bool {
+        self.checks.iter().any(|check| check.validity == Validity::Invalid)
+    }
+
     /// Adds a doubt that is no checker's, and returns its reason.
     pub fn add_doubt(&mut self, checker: &str, kind: UnknownKind, reason: String) -> String {
         self.merge(CheckVerdict::new(checker, Validity::Unknown(kind), reason.clone(), Vec::new()));
@@ -115,13 +119,16 @@ impl Findings {
 
 /// Returns whether a check of one part objects, and no later check can take its place.
 fn is_final(check: &CheckVerdict) -> bool {
-    // The last check has all the events of these.
+    // The last check has all the events of these, and knows better whether anything is in doubt.
     let of_run = [RUN_COMPLETED, NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY];
-    let is_repeated = of_run.iter().any(|checker| checker.name() == check.checker);
-    // A part may well lie in an outage. The last one must have tested something.
-    !matches!(check.validity, Validity::Valid | Validity::Unknown(UnknownKind::NothingTested))
-        && !is_repeated
-        && check.checker != coverage::NAME
+    let is_repeated =
+        of_run.iter().any(|it| it.name() == check.checker) || check.checker == coverage::NAME;
+    match check.validity {
+        // A part may well lie in an outage. The last one must have tested something.
+        Validity::Valid | Validity::Unknown(UnknownKind::NothingTested) => false,
+        Validity::Unknown(_) => !is_repeated,
+        Validity::Invalid => true,
+    }
 }
 
 fn ids_of(check: &CheckVerdict) -> impl Iterator<Item = ViolationId> {

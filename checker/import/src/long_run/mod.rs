@@ -42,6 +42,10 @@ use crate::read::{budget, memory_limit_bytes};
 /// wait, so that the cost of a part is bounded even if most old keys have changed.
 const RECHECKS_PER_PART: usize = 2;
 
+/// Once a run is invalid, only so many further events of suspects are kept, and so many parts are
+/// checked again at its end. A lost disk makes a suspect of every key, and all say the same.
+const AFTER_VIOLATION: (usize, usize) = (20_000, 10);
+
 /// The name of the check that every retired key was read at the end of the run.
 const RETIRED_KEYS: &str = "retired-keys";
 
@@ -73,6 +77,12 @@ struct Suspects {
     events: Vec<Event>,
     /// How many of them have been checked.
     checked: usize,
+}
+
+impl Suspects {
+    fn is_due(&self) -> bool {
+        self.checked < self.events.len()
+    }
 }
 
 impl PartsCheck {
@@ -122,18 +132,19 @@ impl PartsCheck {
     /// for finding violations.
     pub fn so_far(&self, growing: History, is_cancelled: &AtomicBool) -> Result<Verdict> {
         let mut findings = self.findings.clone();
-        let mut verdict = Verdict::of(Vec::new());
         // The run may have gone on to a further part.
         if start_of(&growing).0 == self.checked() + 1 {
             let Sorted { own, suspects, .. } = self.retired.sort(&growing);
             drop(growing);
             let history = self.joined(&self.frame, own);
-            verdict = self.check(&history, &self.spec_of_part(), Some(is_cancelled))?;
+            let verdict = self.check_part(&history, Some(is_cancelled))?;
+            findings.add(verdict, &history, self.checked() + 1, self.next_index);
             drop(history);
             for (number, events) in suspects.iter().rev().take(RECHECKS_PER_PART) {
                 self.check_with_suspects(*number, events, Some(is_cancelled), &mut findings)?;
             }
         }
+        let mut verdict = Verdict::of(Vec::new());
         findings.add_to(&mut verdict);
         Ok(Verdict { spec: self.spec.clone(), long_run: Some(self.summary.clone()), ..verdict })
     }
@@ -148,11 +159,14 @@ impl PartsCheck {
         if !last.events().is_empty() {
             self.add(last, true);
         }
-        self.recheck(usize::MAX);
+        while !self.findings.has_violation() && self.suspects.values().any(Suspects::is_due) {
+            self.recheck(1);
+        }
+        self.recheck(AFTER_VIOLATION.1);
         let mut events = std::mem::take(&mut self.outline);
         events.append(&mut self.last);
         let history = self.blank.with_events(events);
-        let mut verdict = match self.check(&history, &self.spec, None) {
+        let mut verdict = match self.check(&history, &self.spec, &self.earlier, None) {
             Ok(verdict) => verdict,
             Err(error) => {
                 let mut verdict = Verdict { spec: self.spec.clone(), ..Verdict::of(Vec::new()) };
@@ -195,7 +209,12 @@ impl PartsCheck {
         self.retired.add(&part, &sorted);
         self.add_late_reads(&part, &sorted.late_reads);
         drop(part);
+        let mut kept: usize = self.suspects.values().map(|suspects| suspects.events.len()).sum();
         for (number, mut events) in sorted.suspects {
+            if kept > AFTER_VIOLATION.0 && self.findings.has_violation() {
+                break;
+            }
+            kept += events.len();
             self.suspects.entry(number).or_default().events.append(&mut events);
         }
         if is_last || self.final_reads.is_some() {
@@ -204,8 +223,8 @@ impl PartsCheck {
         }
         self.outline.extend(sorted.own.iter().filter(|it| frame::is_in_outline(it)).cloned());
         let history = self.joined(&self.frame, sorted.own);
-        let doubt = match self.check(&history, &self.spec_of_part(), None) {
-            Ok(verdict) => self.findings.add(verdict, &history, number, 0),
+        let doubt = match self.check_part(&history, None) {
+            Ok(verdict) => self.findings.add(verdict, &history, number, first_index),
             Err(error) => Some(self.doubt(number, &error.to_string())),
         };
         self.earlier = self.earlier.after(&history);
@@ -227,7 +246,7 @@ impl PartsCheck {
 
     /// Checks at most `most` parts with their new suspects. Returns the first doubt.
     fn recheck(&mut self, most: usize) -> Option<String> {
-        let due = self.suspects.iter().filter(|(_, it)| it.checked < it.events.len());
+        let due = self.suspects.iter().filter(|(_, suspects)| suspects.is_due());
         let numbers: Vec<u32> = due.map(|(number, _)| *number).take(most).collect();
         let mut first_doubt = None;
         for number in numbers {
@@ -262,7 +281,7 @@ impl PartsCheck {
             finished: Some(false),
             ..self.spec.clone()
         };
-        let verdict = self.check(&history, &spec, is_cancelled)?;
+        let verdict = self.check(&history, &spec, &Earlier::default(), is_cancelled)?;
         Ok(findings.add(verdict, &history, number, first_index))
     }
 
@@ -287,12 +306,17 @@ impl PartsCheck {
         verdict.checks.push(CheckVerdict::new(RETIRED_KEYS, validity, reason, Vec::new()));
     }
 
-    /// A share of the whole run says nothing about one part.
-    fn spec_of_part(&self) -> CheckSpec {
+    /// Checks a part that is not the last, with its frame.
+    fn check_part(
+        &self,
+        history: &History,
+        is_cancelled: Option<&AtomicBool>,
+    ) -> Result<Verdict, CheckError> {
+        // A share of the whole run says nothing about one part.
         let mut spec = self.spec.clone();
         spec.availability.max_outage_percent = None;
         spec.availability.min_success_percent = None;
-        spec
+        self.check(history, &spec, &self.earlier.without_outages(), is_cancelled)
     }
 
     fn joined(&self, frame: &[Event], mut own: Vec<Event>) -> History {
@@ -304,12 +328,13 @@ impl PartsCheck {
         &self,
         history: &History,
         spec: &CheckSpec,
+        earlier: &Earlier,
         cancelled: Option<&AtomicBool>,
     ) -> Result<Verdict, CheckError> {
         let started = Instant::now();
         let clock = || started.elapsed();
         let budget = Budget { cancelled, ..budget(spec, &clock) };
-        let context = Context { budget, earlier: Some(&self.earlier), ..Context::default() };
+        let context = Context { budget, earlier: Some(earlier), ..Context::default() };
         crate::check_with(history, spec, &self.own_checkers, &context)
     }
 

@@ -241,6 +241,7 @@ impl Description {
             name: members[0].0.group.clone(),
             role: members[0].0.role.clone(),
             nodes: members.iter().map(|(_, node)| (*node).clone()).collect(),
+            has_known_leader: members[0].0.description.leads.is_some(),
         };
         named.chunk_by(|a, b| a.0.group == b.0.group && a.0.role == b.0.role).map(group).collect()
     }
@@ -294,7 +295,7 @@ impl Description {
     fn check_names(&self) -> Result<(), String> {
         let mut roles: BTreeMap<_, _> =
             self.jobs.keys().map(|job| (job.clone(), format!("jobs.{job}"))).insert_all();
-        for Group { name, role, nodes } in self.groups(&self.node_names(0)) {
+        for Group { name, role, nodes, .. } in self.groups(&self.node_names(0)) {
             let own = format!("roles.{role}");
             for name in nodes.into_iter().chain([name, role]).collect::<BTreeSet<_>>() {
                 if let Some(other) =

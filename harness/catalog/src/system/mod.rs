@@ -327,8 +327,15 @@ impl System {
             return nodes >= 3 && self.knows_leaders();
         }
         let names = vec![String::new(); self.description.members(0).len()];
-        let groups = self.description.groups(&names);
-        sequence_groups(&groups).iter().any(|group| self.knows_leaders_of(&group.role))
+        sequence_groups(&self.groups(&names)).iter().any(|group| group.has_known_leader)
+    }
+
+    /// Returns the groups of its description, whose leaders its protocol may know too.
+    pub fn groups(&self, nodes: &[String]) -> Vec<Group> {
+        let groups = self.description.groups(nodes).into_iter();
+        groups
+            .map(|group| Group { has_known_leader: self.knows_leaders_of(&group.role), ..group })
+            .collect()
     }
 
     /// Returns the message for something that needs [`System::knows_leaders`].

@@ -93,17 +93,26 @@ impl TrialHost for TrialsOnCluster {
     }
 
     fn has_leader(&self) -> bool {
-        !self.cluster.primaries().is_empty()
+        self.leaders_of_last_group().is_none_or(|leaders| !leaders.is_empty())
     }
 
     fn rivals(&self) -> Option<Vec<String>> {
+        let old = self.driver.last_leader()?;
+        let mut leaders = self.leaders_of_last_group()?;
+        leaders.retain(|node| *node != old);
+        Some(leaders)
+    }
+}
+
+impl TrialsOnCluster {
+    /// Returns who leads the group that the last sequence has hit, if Labrys can tell.
+    fn leaders_of_last_group(&self) -> Option<Vec<String>> {
         let old = self.driver.last_leader()?;
         let group = self.cluster.groups().into_iter().find(|group| group.nodes.contains(&old));
         // Asking the nodes now would make the run differ from the list of its faults.
         let mut leaders = self.cluster.primaries();
         leaders.retain(|node| group.as_ref().is_none_or(|group| group.nodes.contains(node)));
         let role = group.as_ref().map_or("", |group| &group.role);
-        leaders.retain(|node| *node != old);
         self.cluster.system.knows_leaders_of(role).then_some(leaders)
     }
 }

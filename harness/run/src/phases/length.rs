@@ -34,6 +34,9 @@ const PART_DIVISOR: u64 = 16;
 /// The same for what the check keeps of all parts. The last check holds it twice.
 const KEPT_DIVISOR: u64 = 3;
 
+/// At so many borders in a row, the memory may be that of a log that is just being searched.
+const CROWDED_BORDERS: u32 = 3;
+
 /// The longest history of a simulated run. A seed must give the same run on every machine.
 const SIMULATED_BYTES: u64 = 1 << 30;
 
@@ -56,6 +59,8 @@ pub(super) struct Length {
     /// Signals that a part is finished.
     pub finished: Notify,
     slowed: Once,
+    /// At how many borders in a row too much memory was in use.
+    crowded_borders: AtomicU32,
     /// Why the main phase must end.
     end: OnceLock<String>,
 }
@@ -83,6 +88,7 @@ impl Length {
             part: AtomicU32::new(1),
             finished: Notify::new(),
             slowed: Once::new(),
+            crowded_borders: AtomicU32::new(0),
             end: OnceLock::new(),
         }
     }
@@ -97,7 +103,10 @@ impl Length {
     pub fn catch_up(&self) {
         if self.check.checked_parts() + 1 < self.part.load(Ordering::Relaxed) {
             self.check.catch_up().into_iter().for_each(|warning| self.warn(warning));
-            if in_use_bytes() as u64 > memory_budget_bytes() as u64 / KEPT_DIVISOR {
+            let is_crowded = in_use_bytes() as u64 > memory_budget_bytes() as u64 / KEPT_DIVISOR;
+            if !is_crowded {
+                self.crowded_borders.store(0, Ordering::Relaxed);
+            } else if self.crowded_borders.fetch_add(1, Ordering::Relaxed) >= CROWDED_BORDERS {
                 self.end_early("what is kept of its parts, such as its faults, would outgrow the memory. Give it more");
             }
         }

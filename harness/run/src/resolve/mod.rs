@@ -52,7 +52,7 @@ pub fn resolve(
     } else {
         system.description.node_names(config.all_nodes())
     };
-    let config = TestConfig { groups: system.description.groups(&names), ..config };
+    let config = TestConfig { groups: system.groups(&names), ..config };
     let config = system.with_supported_faults(config)?;
     system.check(&config)?;
     if let Some(described) = &system.description.failover_time

@@ -30,6 +30,7 @@ pub(crate) struct OnlineChecker {
     config: TestConfig,
     request: RunRequest,
     directory: RunDirectory,
+    is_wanted: bool,
     has_given_up: AtomicBool,
     questions: AtomicU32,
     stopped_by: OnceLock<ViolationId>,
@@ -45,7 +46,8 @@ impl OnlineChecker {
             config: config.clone(),
             request: request.clone(),
             directory: directory.clone(),
-            has_given_up: (!config.fail_fast || request.until == Until::TimeLimit).into(),
+            is_wanted: config.fail_fast && request.until != Until::TimeLimit,
+            has_given_up: false.into(),
             questions: AtomicU32::new(0),
             stopped_by: OnceLock::new(),
         }
@@ -63,7 +65,9 @@ impl OnlineChecker {
 
     pub fn should_stop(&self, check: &HistoryCheck, is_cancelled: &AtomicBool) -> bool {
         self.questions.fetch_add(1, Ordering::Relaxed);
-        if self.has_given_up.load(Ordering::Relaxed) {
+        // The finished parts of a long run are checked anyway, and their violations must stop it.
+        if !self.is_wanted || self.has_given_up.load(Ordering::Relaxed) && !self.directory.is_long()
+        {
             return false;
         }
         // The check at the end of the part or of the run reports any error.
@@ -101,11 +105,10 @@ impl OnlineChecker {
             .with_time_limit(&clock, time_limit)
             .with_memory_limit_bytes(memory_budget_bytes() / 2);
         let verdict = check.so_far(budget);
-        // The finished parts of a long run are checked anyway, and their violations must stop it.
         if started.elapsed() >= time_limit && !self.directory.is_long() {
             self.has_given_up.store(true, Ordering::Relaxed);
             if !has_short_limit {
-                let warning = "a check has reached --check-time-limit, so a violation no longer stops the run";
+                let warning = "a check has reached --check-time-limit, so a violation may no longer stop the run";
                 tell(Message::Warning(warning.to_owned()));
             }
         }

@@ -1,5 +1,7 @@
 //! [`Lifetime`]: the start and the exit of a node's daemon, as observations.
 
+use std::collections::HashMap;
+
 use anyhow::Result;
 use labrys_checker::observer::{ExitStatus, Observation};
 use labrys_host::ProcessIdentity;
@@ -16,14 +18,19 @@ pub(super) struct Lifetime {
     pub exit: Option<Observation>,
 }
 
-/// Returns the daemons of a node, oldest first. An unexpected exit comes with the tail of the
-/// node's log. The log is read only if there is such an exit.
-pub(super) fn lifetimes(processes: &Processes, node: usize) -> Result<Vec<Lifetime>> {
+/// Returns the daemons of a node after the first `known` ones, oldest first. An unexpected exit
+/// comes with the tail of the node's log. The log is read only if there is such an exit.
+pub(super) fn lifetimes(processes: &Processes, node: usize, known: usize) -> Result<Vec<Lifetime>> {
     let exits = processes.exits(node)?;
     // The starts are read last, so that each exit has its own.
     let starts = lifecycle::starts(&*processes.nodes[node].host, &processes.nodes[node].directory)?;
+    let exits: HashMap<_, _> = exits.iter().map(|exit| (exit.daemon.process, exit)).collect();
+    let starts = starts.get(known..).unwrap_or_default();
     let on_our_clock = |unix_ms: u64| processes.are_local.then_some(unix_ms);
-    let is_any_unexpected = exits.iter().any(|exit| exit.excuse.is_none());
+    let is_any_unexpected = starts
+        .iter()
+        .filter_map(|(process, _)| exits.get(process))
+        .any(|exit| exit.excuse.is_none());
     let log = if is_any_unexpected { processes.log(node)? } else { Vec::new() };
     let name = processes.nodes[node].host.name();
     let log_file =
@@ -49,9 +56,9 @@ pub(super) fn lifetimes(processes: &Processes, node: usize) -> Result<Vec<Lifeti
         })
     };
     let lifetime = |(process, unix_ms)| {
-        let exit = exits.iter().find(|exit| exit.daemon.process == process);
+        let exit = exits.get(&process).copied();
         let start = Observation::Started { node: name.to_owned(), unix_ms: on_our_clock(unix_ms) };
         Ok(Lifetime { process, start, exit: exit.map(observation).transpose()? })
     };
-    starts.into_iter().map(lifetime).collect()
+    starts.iter().copied().map(lifetime).collect()
 }

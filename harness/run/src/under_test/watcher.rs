@@ -14,6 +14,7 @@ use anyhow::Result;
 use labrys_catalog::clients::{NodeStatus, StatusSource};
 use labrys_checker::observer::Observation;
 use labrys_sort::SharedSort as _;
+use labrys_testbed::lifecycle;
 use labrys_testbed::process::lock;
 use tokio::task::{JoinError, JoinSet};
 
@@ -22,7 +23,7 @@ use super::lifetimes::{Lifetime, lifetimes};
 use super::offset::{ClockOffset, Uptime};
 use super::roles::{LeaderSamples, Sample};
 use super::states::{self, StateTracker, TrackedState};
-use super::{ClusterSignals, Processes};
+use super::{ClusterSignals, NodeProcess, Processes};
 
 /// How often each node is polled. A shorter interval sees leaders and exits sooner, but adds load
 /// to the nodes.
@@ -373,6 +374,9 @@ impl Watch {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut is_running = false;
+        let mut position = lifecycle::Position::default();
+        // The number of daemons at the start of the list that have exited, and of all that have.
+        let (mut known, mut exits) = (0, 0);
         loop {
             if source.is_some() {
                 ticks.tick().await;
@@ -402,19 +406,28 @@ impl Watch {
             // An uptime must be paired with the exits of the same moment.
             let reads_lifetimes = changes.take_exits() || self.clock.is_some() || !is_running;
             let poll = move || {
-                let daemons = reads_lifetimes.then(|| lifetimes(&processes, node)).transpose()?;
+                let NodeProcess { host, directory, .. } = &processes.nodes[node];
+                // After a night of kills, the whole list would take longer than a poll.
+                let has_news = reads_lifetimes
+                    && (host.is_supervised() || position.advance(&**host, directory)?);
+                let daemons = has_news.then(|| lifetimes(&processes, node, known)).transpose()?;
                 // Read the assertions on every poll, so that a violation gets its place on the
                 // timeline.
-                Ok((daemons, processes.assertions(node)?))
+                Ok((daemons, position, processes.assertions(node)?))
             };
             let found = run_poll(self.processes.nodes[node].host.is_supervised(), poll).await;
             match found {
-                Ok(Ok((daemons, assertions))) => {
+                Ok(Ok((daemons, advanced, assertions))) => {
+                    position = advanced;
                     if let Some(daemons) = daemons {
-                        let exits = daemons.iter().filter(|daemon| daemon.exit.is_some()).count();
-                        is_running = exits < daemons.len();
-                        self.note_clock(uptime, exits);
+                        let has_exited = |daemon: &&Lifetime| daemon.exit.is_some();
+                        exits = known + daemons.iter().filter(has_exited).count();
+                        is_running = exits < known + daemons.len();
+                        known += daemons.iter().take_while(has_exited).count();
                         self.shared.record_lifetimes(self.node, daemons);
+                    }
+                    if reads_lifetimes {
+                        self.note_clock(uptime, exits);
                     }
                     lock(&self.shared.seen).extend(assertions);
                 }

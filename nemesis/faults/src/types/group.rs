@@ -10,13 +10,17 @@ pub struct Group {
     pub role: String,
     /// The names of its nodes.
     pub nodes: Vec<String>,
+    /// Whether Labrys can tell which of them leads.
+    pub has_known_leader: bool,
 }
 
-/// Returns the groups in which a sequence may run: all groups of the largest size. Returns none if
-/// that size is less than three, because such a group cannot lose a node and keep a majority.
+/// Returns the groups in which a sequence may run: all groups of the size of the largest one with a
+/// known leader, or else of the largest one. A group of less than three does not count, because it
+/// cannot lose a node and keep a majority.
 pub fn sequence_groups(groups: &[Group]) -> Vec<&Group> {
-    let largest = groups.iter().map(|group| group.nodes.len()).fold(3, usize::max);
-    groups.iter().filter(|group| group.nodes.len() == largest).collect()
+    let suitable = groups.iter().filter(|group| group.nodes.len() >= 3);
+    let best = suitable.map(|group| (group.has_known_leader, group.nodes.len())).max();
+    groups.iter().filter(|group| best.is_some_and(|(_, size)| group.nodes.len() == size)).collect()
 }
 
 /// Returns the size of the largest minority, but at least 1.

@@ -15,14 +15,17 @@ use labrys_workloads::generator::{Context, Thread};
 use super::timeline::MAX_LATENESS_NS;
 use super::{Action, PlannedFaults, duration_ns, step_of};
 
+/// The most steps that an undo can overtake. It is sought before each operation of a client, and a
+/// night has many thousand steps.
+const MAX_OVERTAKEN: usize = 100;
+
 pub(super) fn free_nemeses<'a>(context: &Context<'a>) -> impl Iterator<Item = Thread> + use<'a> {
     let threads = context.threads();
     (0..threads.nemesis_count()).map(Thread::Nemesis).filter(|thread| threads.is_free(*thread))
 }
 
 impl PlannedFaults {
-    /// Returns the position of the next step that need not wait for one in flight. O(1) if none is
-    /// in flight, else O(steps).
+    /// Returns the position of the next step that need not wait for one in flight. O(1).
     pub(super) fn next_step(&self, context: &Context<'_>) -> Option<usize> {
         let threads = context.threads();
         let free = free_nemeses(context).count();
@@ -32,7 +35,7 @@ impl PlannedFaults {
         if free == 0 {
             return None;
         }
-        self.timeline.steps.iter().position(|(_, op)| {
+        self.timeline.steps.iter().take(MAX_OVERTAKEN).position(|(_, op)| {
             let ends_a_fault =
                 |(id, action)| action == Action::Undo && self.happened.applied.contains(&id);
             step_of(&op.value).is_some_and(ends_a_fault)

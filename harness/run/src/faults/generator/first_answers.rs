@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use labrys_history::{Event, Text, Value};
+use labrys_history::{Event, Text, Value, operation_kind};
 use labrys_workloads::UNSUPPORTED_OPERATION;
 
 #[derive(Default)]
@@ -12,7 +12,8 @@ pub(super) struct FirstAnswers {
     pub count: u64,
     /// For each function that has completed, whether the system has ever answered it.
     is_answered: BTreeMap<Text, bool>,
-    /// The functions whose last operations have had no answer, and when the first of those ended.
+    /// The kinds of operation whose last attempts have had no answer, and when the first of those
+    /// ended. Transactions that only read are a kind of their own.
     unanswered_since_ns: BTreeMap<Text, u64>,
 }
 
@@ -23,14 +24,15 @@ impl FirstAnswers {
         let is_lacking = event.error().and_then(Value::as_text) == Some(UNSUPPORTED_OPERATION);
         self.count += u64::from(is_answer);
         *self.is_answered.entry(event.f.clone()).or_default() |= is_answer || is_lacking;
+        let kind = operation_kind(&event.f, &event.value);
         if is_answer || is_lacking {
-            self.unanswered_since_ns.remove(&event.f);
+            self.unanswered_since_ns.remove(kind);
         } else {
-            self.unanswered_since_ns.entry(event.f.clone()).or_insert(event.time_ns);
+            self.unanswered_since_ns.entry(kind.into()).or_insert(event.time_ns);
         }
     }
 
-    /// Returns for how long some function has been tried in vain.
+    /// Returns for how long some kind of operation has been tried in vain.
     pub fn starved_ns(&self, now_ns: u64) -> u64 {
         self.unanswered_since_ns.values().min().map_or(0, |since| now_ns.saturating_sub(*since))
     }

@@ -214,7 +214,7 @@ impl Cluster {
                 }
                 observations.extend(processes.assertions(node)?);
                 observations.extend(processes.doubt_of_log(node));
-                Ok((observations, lifetimes(processes, node)?))
+                Ok((observations, lifetimes(processes, node, 0)?))
             };
             Ok((0..processes.nodes.len()).map(exits_of).collect::<Vec<Result<_>>>())
         });

@@ -236,7 +236,7 @@ impl Cluster {
 
     /// Returns the replication groups; nothing for a system without roles.
     pub fn groups(&self) -> Vec<Group> {
-        self.system.description.groups(&self.node_names())
+        self.system.groups(&self.node_names())
     }
 
     /// Adds the user's `commands` to the `spec` of a node, with its variables.
