@@ -74,6 +74,14 @@ for seed in 1 2; do
     expect 0 sim --system db --seed $seed --name default --time-limit 20s --rate 3 --concurrency 2
 done
 
+# A run in parts, which little memory makes small.
+(
+    ulimit -d 48000
+    TOKIO_WORKER_THREADS=2 expect 0 test --system db --seed 1 --name parts --swarm false \
+        --nemesis none --unique-values true --concurrency 2 --rate 400 --time-limit 25s
+)
+compgen -G 'labrys-runs/parts/*/parts/000001.jsonl.gz' > /dev/null
+
 # A fault and a test of the user's own.
 cat > db/faults.py <<'END'
 def bounce(cluster, random):
