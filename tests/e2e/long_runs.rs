@@ -131,7 +131,11 @@ fn a_run_that_cannot_be_divided_ends_in_order_before_the_memory_is_full() {
     let home = home();
     fs::write(home.path().join("whole.py"), "def check(history): return []\n").unwrap();
     let ended = finish(&mut after(MEMORY, home.path(), &format!("{ENDLESS} --model ./whole.py")));
-    ended.expect_code(UNKNOWN).expect_words(&["would outgrow the memory", "the whole history"]);
+    ended.expect_code(UNKNOWN).expect_words(&[
+        "may end early",
+        "would outgrow the memory",
+        "whole history",
+    ]);
     let latest = home.path().join("labrys-runs/latest");
     assert_eq!(check_of(&verdict(&latest), "run-completed")["validity"], "valid");
     assert!(!latest.join("parts").exists());

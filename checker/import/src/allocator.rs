@@ -18,6 +18,12 @@ const BATCH_BYTES: isize = 64 << 10;
 /// How often a suspended thread, and the one that watches for it, look again.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The size of a heap in one of glibc's arenas.
+const ARENA_BYTES: usize = 64 << 20;
+
+/// As many arenas as glibc would use on 64 cores.
+const MAX_ARENAS: usize = 512;
+
 static IN_USE_BYTES: AtomicIsize = AtomicIsize::new(0);
 static LIMIT_BYTES: AtomicIsize = AtomicIsize::new(isize::MAX);
 static IS_EXCEEDED: AtomicBool = AtomicBool::new(false);
@@ -34,6 +40,23 @@ pub struct Allocator;
 /// Returns the memory that the process has allocated, or 0 if it does not use [`Allocator`].
 pub fn in_use_bytes() -> usize {
     usize::try_from(IN_USE_BYTES.load(Relaxed)).unwrap_or(0)
+}
+
+/// Keeps the memory that the process has freed within a quarter of `budget_bytes`. Call this before
+/// it has threads.
+///
+/// glibc gives each thread an arena, which keeps up to 64 MiB of what was freed there. Checks that
+/// take turns on the threads of a pool would thus take the memory of all of them at once.
+pub fn limit_arenas(budget_bytes: usize) {
+    let arenas = (budget_bytes / (4 * ARENA_BYTES)).clamp(1, MAX_ARENAS);
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    #[allow(unsafe_code, reason = "no library wraps mallopt(3)")]
+    // SAFETY: This only sets a number, and glibc accepts any positive one.
+    unsafe {
+        libc::mallopt(libc::M_ARENA_MAX, arenas as libc::c_int);
+    }
+    #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+    let _ = arenas;
 }
 
 /// Runs `work`. If the process would then hold more than `limit_bytes`, its threads are suspended

@@ -149,7 +149,10 @@ pub(crate) fn overview(facts: &Facts<'_>) -> Html {
     lines.extend(crate::usage::growth(facts).iter().map(|what| format!("grows steadily: {what}")));
     lines.extend(facts.inputs.verdict.long_run.iter().map(|run| {
         let size = crate::long_run::size(run);
-        format!("checked in {size}. The timeline has the last part, and the operations around each violation")
+        format!(
+            "checked in {size}. The timeline has the last part, and the operations around each \
+            violation"
+        )
     }));
     html! {
         ul.tiles {

@@ -113,7 +113,9 @@ fn functions(facts: &Facts<'_>) -> Html {
                     (row(name, f.outcomes, measured.then_some(&f.latency_us)))
                 }
             }
-            @if facts.functions.len() > 1 { tfoot { (row("all", facts.outcomes_in_history(), None)) } }
+            @if facts.functions.len() > 1 {
+                tfoot { (row("all", facts.outcomes_in_history(), None)) }
+            }
             @if facts.functions.is_empty() { tbody { tr { td colspan="7" { "No operations." } } } }
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use labrys_checker::Checker as _;
 use labrys_checker::coverage::{self, keys_of};
 use labrys_checker::invariants::{
-    NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, RUN_COMPLETED,
+    Available, NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, RUN_COMPLETED,
 };
 use labrys_checker::verdict::{CheckVerdict, Evidence, UnknownKind, Validity, Verdict};
 use labrys_checker::violation::ViolationId;
@@ -26,6 +26,8 @@ const MAX_ON_KEYS: usize = 5_000;
 #[derive(Clone, Default)]
 pub(super) struct Findings {
     checks: Vec<CheckVerdict>,
+    /// How many checks have been invalid, including those that only repeated a kind.
+    pub violations_seen: u64,
     /// The events that the timelines of the violations show, in no order.
     pub excerpts: Vec<Event>,
 }
@@ -47,9 +49,13 @@ impl Findings {
                 check.reason = format!("in part {number}: {}", check.reason);
                 doubt.get_or_insert_with(|| check.reason.clone());
             } else {
+                // The proof of an outage names its first writes, however late it is complete.
+                let is_outage = check.checker == Available::NAME;
                 let is_late = |evidence: &Evidence| {
-                    named_events(evidence).into_iter().max().is_none_or(|last| last >= first_index)
+                    let last = named_events(evidence).into_iter().max();
+                    is_outage || last.is_none_or(|last| last >= first_index)
                 };
+                self.violations_seen += u64::from(check.violations().any(is_late));
                 let known = self.checks.iter().flat_map(ids_of).collect();
                 if !keep_new(&mut check, &known, is_late) {
                     continue;
@@ -60,10 +66,6 @@ impl Findings {
             self.merge(check);
         }
         doubt
-    }
-
-    pub fn has_violation(&self) -> bool {
-        self.checks.iter().any(|check| check.validity == Validity::Invalid)
     }
 
     /// Adds a doubt that is no checker's, and returns its reason.
@@ -93,7 +95,8 @@ impl Findings {
         }
     }
 
-    fn add_excerpt(&mut self, check: &CheckVerdict, history: &History) {
+    /// Keeps the events of `history` that the timelines of the violations in `check` show.
+    pub fn add_excerpt(&mut self, check: &CheckVerdict, history: &History) {
         let operations = history.operations();
         let position = |index: u64| operations.partition_point(|it| it.invoke_index() < index);
         let mut kept = BTreeSet::new();
@@ -170,7 +173,7 @@ fn add_later(check: &mut CheckVerdict, mut later: CheckVerdict) {
 }
 
 /// Returns the indices of the events that a proof rests on.
-fn named_events(evidence: &Evidence) -> Vec<u64> {
+pub(super) fn named_events(evidence: &Evidence) -> Vec<u64> {
     let Evidence::NonLinearizable(proof) = evidence else {
         return evidence.statement().map(|(_, events)| events).unwrap_or_default();
     };

@@ -16,13 +16,13 @@ mod findings;
 mod frame;
 mod retired;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use anyhow::Result;
-use labrys_checker::invariants::RUN_COMPLETED;
+use labrys_checker::invariants::{Available, RUN_COMPLETED};
 use labrys_checker::long_run::LongRun;
 use labrys_checker::observer::{Observation, observations};
 use labrys_checker::spec::Availability;
@@ -34,7 +34,7 @@ use labrys_history::{Event, History, ReadOptions};
 use rustc_hash::FxHashSet;
 
 pub use self::files::PartFiles;
-use self::findings::Findings;
+use self::findings::{Findings, named_events};
 use self::retired::{Retired, Sorted, start_of};
 use crate::read::{budget, memory_limit_bytes};
 
@@ -42,9 +42,12 @@ use crate::read::{budget, memory_limit_bytes};
 /// wait, so that the cost of a part is bounded even if most old keys have changed.
 const RECHECKS_PER_PART: usize = 2;
 
-/// Once a run is invalid, only so many further events of suspects are kept, and so many parts are
-/// checked again at its end. A lost disk makes a suspect of every key, and all say the same.
-const AFTER_VIOLATION: (usize, usize) = (20_000, 10);
+/// Once a retired key has shown a violation, only so many events of suspects are kept. A lost disk
+/// makes a suspect of every key, and all say the same.
+const SUSPECTS_AFTER_LOSS: usize = 20_000;
+
+/// So many further parts are then checked again at the end of the run.
+const RECHECKS_AFTER_LOSS: usize = 10;
 
 /// The name of the check that every retired key was read at the end of the run.
 const RETIRED_KEYS: &str = "retired-keys";
@@ -57,6 +60,8 @@ pub struct PartsCheck {
     /// An empty history with the properties of the parts' files.
     blank: History,
     summary: LongRun,
+    /// The index of the first event of each part that could be read, with the part's number.
+    starts: BTreeMap<u64, u32>,
     next_index: u64,
     earlier: Earlier,
     frame: Vec<Event>,
@@ -68,6 +73,8 @@ pub struct PartsCheck {
     final_reads: Option<(u64, FxHashSet<i64>)>,
     retired: Retired,
     suspects: BTreeMap<u32, Suspects>,
+    /// Whether a suspect has shown a violation.
+    has_loss: bool,
     findings: Findings,
 }
 
@@ -95,6 +102,7 @@ impl PartsCheck {
             own_checkers: own_checkers.to_vec(),
             blank: History::default(),
             summary: LongRun::default(),
+            starts: BTreeMap::new(),
             next_index: 0,
             earlier: Earlier::default(),
             frame: Vec::new(),
@@ -103,6 +111,7 @@ impl PartsCheck {
             final_reads: None,
             retired: Retired::new(has_ids),
             suspects: BTreeMap::new(),
+            has_loss: false,
             findings: Findings::default(),
         }
     }
@@ -159,10 +168,13 @@ impl PartsCheck {
         if !last.events().is_empty() {
             self.add(last, true);
         }
-        while !self.findings.has_violation() && self.suspects.values().any(Suspects::is_due) {
+        while !self.has_loss && self.suspects.values().any(Suspects::is_due) {
             self.recheck(1);
         }
-        self.recheck(AFTER_VIOLATION.1);
+        self.recheck(RECHECKS_AFTER_LOSS);
+        if self.suspects.values().any(Suspects::is_due) {
+            self.leave_suspects_unchecked();
+        }
         let mut events = std::mem::take(&mut self.outline);
         events.append(&mut self.last);
         let history = self.blank.with_events(events);
@@ -180,6 +192,7 @@ impl PartsCheck {
         };
         self.findings.add_to(&mut verdict);
         self.check_retired_keys(&mut verdict);
+        self.add_beginnings_of_outages(&verdict);
         verdict.long_run = Some(self.summary);
         if self.findings.excerpts.is_empty() {
             return Ok((verdict, history));
@@ -200,6 +213,7 @@ impl PartsCheck {
         if !follows {
             self.retired.forget_last_part();
         }
+        self.starts.insert(first_index, number);
         self.next_index = last_index.saturating_add(1);
         self.blank = part.with_events(Vec::new());
         self.summary.add(&part);
@@ -211,7 +225,8 @@ impl PartsCheck {
         drop(part);
         let mut kept: usize = self.suspects.values().map(|suspects| suspects.events.len()).sum();
         for (number, mut events) in sorted.suspects {
-            if kept > AFTER_VIOLATION.0 && self.findings.has_violation() {
+            if kept > SUSPECTS_AFTER_LOSS && self.has_loss {
+                self.leave_suspects_unchecked();
                 break;
             }
             kept += events.len();
@@ -251,7 +266,9 @@ impl PartsCheck {
         let mut first_doubt = None;
         for number in numbers {
             let mut findings = std::mem::take(&mut self.findings);
+            let violations = findings.violations_seen;
             let checked = self.check_with_suspects(number, &[], None, &mut findings);
+            self.has_loss |= findings.violations_seen > violations;
             self.findings = findings;
             let doubt =
                 checked.unwrap_or_else(|error| Some(self.doubt(number, &format!("{error:#}"))));
@@ -283,6 +300,27 @@ impl PartsCheck {
         };
         let verdict = self.check(&history, &spec, &Earlier::default(), is_cancelled)?;
         Ok(findings.add(verdict, &history, number, first_index))
+    }
+
+    /// The writes that prove an outage may lie in an earlier part than the one that shows it.
+    fn add_beginnings_of_outages(&mut self, verdict: &Verdict) {
+        for check in verdict.checks.iter().filter(|check| check.checker == Available::NAME) {
+            let part_of = |index| Some(*self.starts.range(..=index).next_back()?.1);
+            let numbers: BTreeSet<u32> =
+                check.violations().flat_map(named_events).filter_map(part_of).collect();
+            // The last part has no file, and is in the outline anyway.
+            for number in numbers {
+                if let Ok(part) = self.files.read(number, &self.read_options()) {
+                    self.findings.add_excerpt(check, &part);
+                }
+            }
+        }
+    }
+
+    /// Keeps the run from passing if the violation that was found has a waiver.
+    fn leave_suspects_unchecked(&mut self) {
+        let reason = "too many retired keys have changed to check them all".to_owned();
+        self.findings.add_doubt(COMPLETE_INPUT, UnknownKind::Limit, reason);
     }
 
     /// Only a read can show that an old key is lost.

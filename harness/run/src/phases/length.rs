@@ -40,6 +40,9 @@ const CROWDED_BORDERS: u32 = 3;
 /// The longest history of a simulated run. A seed must give the same run on every machine.
 const SIMULATED_BYTES: u64 = 1 << 30;
 
+/// About how much history an operation makes.
+const OPERATION_BYTES: f64 = 200.0;
+
 /// With less free space, the run ends once it has used more than is left.
 const DISK_RESERVE_MIB: u64 = 1_024;
 
@@ -76,7 +79,7 @@ impl Length {
             None if !check.own_checkers().is_empty() => OnceLock::new(),
             known => known.into(),
         };
-        Length {
+        let length = Length {
             recorder: Arc::clone(recorder),
             directory: directory.clone(),
             check: Arc::clone(check),
@@ -90,6 +93,25 @@ impl Length {
             slowed: Once::new(),
             crowded_borders: AtomicU32::new(0),
             end: OnceLock::new(),
+        };
+        length.warn_of_early_end(config);
+        length
+    }
+
+    /// Tells the user now what they would otherwise read in the morning.
+    fn warn_of_early_end(&self, config: &TestConfig) {
+        let rate = if config.rate > 0.0 { config.rate } else { f64::INFINITY };
+        let expected_bytes = rate * config.time_limit.as_secs_f64() * OPERATION_BYTES;
+        if let Some(Some(obstacle)) = self.obstacle.get()
+            && config.time_limit > SHORT_RUN
+            && !config.has_command()
+            && expected_bytes > self.whole_bytes as f64
+        {
+            self.warn(format!(
+                "this run cannot be checked in parts: {obstacle}. It may end early, when its \
+                 history has {} MiB",
+                self.whole_bytes >> 20
+            ));
         }
     }
 
@@ -107,7 +129,10 @@ impl Length {
             if !is_crowded {
                 self.crowded_borders.store(0, Ordering::Relaxed);
             } else if self.crowded_borders.fetch_add(1, Ordering::Relaxed) >= CROWDED_BORDERS {
-                self.end_early("what is kept of its parts, such as its faults, would outgrow the memory. Give it more");
+                self.end_early(
+                    "what is kept of its parts, such as its faults, would outgrow the memory. \
+                    Give it more",
+                );
             }
         }
     }

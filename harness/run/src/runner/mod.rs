@@ -24,6 +24,8 @@ use labrys_checker::verdict::{UnknownKind, Verdict};
 use labrys_config::error::ErrorKind;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{TestConfig, interrupt, output};
+use labrys_import::allocator::limit_arenas;
+use labrys_import::memory::memory_budget_bytes;
 use labrys_recorded::result::RunResult;
 use labrys_testbed::namespaces::TestNamespaces;
 use tempfile::TempDir;
@@ -122,6 +124,7 @@ pub fn serve(find_suite: FindSuite) -> Result<()> {
         // The simulator sets the limits of its processes itself.
         if !config.capabilities().has_virtual_time {
             open_files::raise(&config)?;
+            limit_arenas(memory_budget_bytes());
         }
         let perform = |namespaces| perform(&request, &config, &system, namespaces, find_suite);
         if config.capabilities().has_namespaces && request.isolation == Isolation::None {

@@ -108,7 +108,8 @@ impl OnlineChecker {
         if started.elapsed() >= time_limit && !self.directory.is_long() {
             self.has_given_up.store(true, Ordering::Relaxed);
             if !has_short_limit {
-                let warning = "a check has reached --check-time-limit, so a violation may no longer stop the run";
+                let warning = "a check has reached --check-time-limit, so a violation may no \
+                    longer stop the run";
                 tell(Message::Warning(warning.to_owned()));
             }
         }

@@ -7,11 +7,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use labrys_checker::Budget;
-use labrys_checker::observer::Observation;
+use labrys_checker::lasting::Promise;
+use labrys_checker::observer::{Observation, Planned};
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_checker::violation::Violation;
 use labrys_config::TestConfig;
 use labrys_config::verdict::{check_run, spec_of};
+use labrys_history::faults::{Action, Family, FaultEvent, Phase};
 use labrys_history::{Event, EventKind, History, Value, is_write, write_json_lines};
 use labrys_import::{PartFiles, PartsCheck};
 use labrys_workloads::clients::in_memory::{Breakage, InMemory};
@@ -126,11 +128,23 @@ fn agreed(
     per_part: u64,
     system: impl FnMut(Moment, &Op) -> Reply + 'static,
 ) -> Verdict {
+    agreed_after(|_| {}, options, per_part, system)
+}
+
+/// Like [`agreed`], after `edit` has changed the parts.
+fn agreed_after(
+    edit: impl FnOnce(&mut [Vec<Event>]),
+    options: &str,
+    per_part: u64,
+    system: impl FnMut(Moment, &Op) -> Reply + 'static,
+) -> Verdict {
     let config = config_of(&format!(
         "time-limit = '2s'\nrate = 1000.0\nconcurrency = 6\nops-per-key = 30\n\
          unique-values = true\n{options}"
     ));
-    let parts = record(&config, per_part, system);
+    let mut parts = record(&config, per_part, system);
+    edit(&mut parts);
+    (0..).zip(parts.iter_mut().flatten()).for_each(|(index, event)| event.index = index);
     assert!(parts.len() > 2, "{options}");
     let whole = check_run(&config, &history(&parts.concat()), Budget::unlimited()).unwrap();
     let (last, finished) = parts.split_last().unwrap();
@@ -294,6 +308,40 @@ fn outages_and_shares_are_those_of_the_whole_run() {
             reply(&map, moment, op)
         });
         assert_eq!(verdict.validity, expected, "{limit}: {:?}", verdict.checks);
+    }
+}
+
+/// Adds a promise to stay available, and a pause of n1 from 400 ms to 1,500 ms.
+fn promise_under_pause(parts: &mut [Vec<Event>], deadline_ms: u64) {
+    let planned = Planned {
+        client_nodes: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
+        client_period: 6,
+        promise: Some(Promise { deadline_ms, except: Default::default() }),
+        ..Planned::default()
+    };
+    parts[0][1] = Observation::Planned(planned).draft().at(1, 0);
+    for (time_ns, action) in [(400 * MS, Action::Apply), (1_500 * MS, Action::Undo)] {
+        let mut fault = FaultEvent::new(0, action, Phase::Complete, Family::Pause);
+        fault.details.name = Some("pause".to_owned());
+        fault.details.nodes.push("n1".to_owned());
+        let part = parts.iter_mut().rfind(|part| part[0].time_ns <= time_ns).unwrap();
+        let position = part.partition_point(|event| event.time_ns <= time_ns);
+        part.insert(position, fault.draft().at(0, time_ns));
+    }
+}
+
+#[test]
+fn a_promise_is_judged_across_borders() {
+    for (deadline_ms, expected) in [(300, Validity::Invalid), (900, Validity::Valid)] {
+        let map = InMemory::new(Breakage::None);
+        let edit = |parts: &mut [_]| promise_under_pause(parts, deadline_ms);
+        let verdict = agreed_after(edit, "workload = 'register'", 170, move |moment, op| {
+            if (500 * MS..1_300 * MS).contains(&moment.time_ns) && is_write(&op.f, &op.value) {
+                return Reply::fail(MS);
+            }
+            reply(&map, moment, op)
+        });
+        assert_eq!(verdict.validity, expected, "{deadline_ms}: {:?}", verdict.checks);
     }
 }
 

@@ -218,7 +218,8 @@ pub(super) fn explain(login: &Login, stderr: &str) -> (String, bool) {
         )
     } else if has("Could not resolve hostname") {
         format!(
-            "cannot resolve {target}. Set its IP address in hosts.toml, or as HostName in ~/.ssh/config"
+            "cannot resolve {target}. Set its IP address, and any port, in hosts.toml, or as \
+             HostName and Port in ~/.ssh/config"
         )
     } else {
         is_final = false;
