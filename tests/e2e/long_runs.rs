@@ -37,7 +37,7 @@ const BY_KEY: &str = "def partition(op): return op.key\n";
 const ENDLESS: &str = "test --system . --swarm false --nemesis none --rate 0 --concurrency 8 \
     --unique-values true --time-limit 8h";
 
-/// The limit on each process's data. A part is then 3 MB.
+/// The limit on each process's data. A part is then under 2 MB.
 const MEMORY: &str = "ulimit -d 100000";
 
 fn home() -> tempfile::TempDir {

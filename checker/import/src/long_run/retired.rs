@@ -6,7 +6,7 @@
 //! ordinary checkers decide, on that part and its suspects. An ID is a suspect if an earlier part
 //! has had it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use labrys_checker::coverage::keys_of;
@@ -35,7 +35,7 @@ pub(super) struct Sorted {
     /// The suspects, by the part that they must be checked with.
     pub suspects: BTreeMap<u32, Vec<Event>>,
     /// The keys of the suspects.
-    changed: FxHashSet<i64>,
+    changed: BTreeSet<i64>,
     /// The index and the key of each read of a retired key that got an answer.
     pub late_reads: Vec<(u64, i64)>,
 }

@@ -34,6 +34,12 @@ const PART_DIVISOR: u64 = 16;
 /// The same for what the check keeps of all parts. The last check holds it twice.
 const KEPT_DIVISOR: u64 = 3;
 
+/// The parts leave this much of the budget to the stacks of threads, which `ulimit -d` counts.
+const STACKS_BYTES: u64 = 24 << 20;
+
+/// However little memory there is, a part has some operations on each of its keys.
+const MIN_PART_BYTES: u64 = 1 << 20;
+
 /// At so many borders in a row, the memory may be that of a log that is just being searched.
 const CROWDED_BORDERS: u32 = 3;
 
@@ -73,6 +79,7 @@ impl Length {
         let Test { config, workload, directory, check, progress, .. } = test;
         let is_real = !config.capabilities().has_virtual_time;
         let budget_bytes = if is_real { memory_budget_bytes() as u64 } else { u64::MAX };
+        let part_bytes = budget_bytes.saturating_sub(STACKS_BYTES) / PART_DIVISOR;
         let most_bytes = if config.time_limit > SHORT_RUN { PART_BYTES } else { u64::MAX };
         let obstacle = match obstacle_to_parts(config, workload, check) {
             // A user's model is asked when there are operations to show it.
@@ -85,7 +92,7 @@ impl Length {
             check: Arc::clone(check),
             progress: progress.clone(),
             obstacle,
-            part_bytes: most_bytes.min(budget_bytes / PART_DIVISOR),
+            part_bytes: part_bytes.clamp(MIN_PART_BYTES, most_bytes),
             whole_bytes: if is_real { budget_bytes / WHOLE_DIVISOR } else { SIMULATED_BYTES },
             first_free_mib: is_real.then(|| free_mib(directory.path()).ok()).flatten(),
             part: AtomicU32::new(1),
