@@ -11,8 +11,8 @@ inputs:
     description: Files and directories to upload besides the reports, histories and logs in labrys-runs, one per line
     default: ""
   artifact:
-    description: Name of the artifact
-    default: labrys-runs
+    description: Name of the artifact. By default, it is labrys-runs, with the number of the job in a matrix
+    default: ""
   namespaces:
     description: Whether to allow namespaces. `labrys test`, `labrys sim` and `labrys gate` need them; `labrys check` does not
     default: "true"
@@ -91,12 +91,37 @@ runs:
       shell: bash
       run: ${{ inputs.run }}
 
+    # Each job needs its own name, or its upload fails.
+    - name: Name the artifact
+      id: artifact
+      if: always()
+      shell: bash
+      env:
+        NAME: ${{ inputs.artifact || (strategy.job-total > 1 && format('labrys-runs-{0}', strategy.job-index)) || 'labrys-runs' }}
+      run: echo "name=$NAME" >> "$GITHUB_OUTPUT"
+
+    # A failed cluster test keeps its run in its own package.
+    - name: Keep the reports of packages
+      if: always()
+      uses: actions/upload-artifact@v6
+      with:
+        name: ${{ steps.artifact.outputs.name }}-packages
+        path: |
+          ./*/**/labrys-runs/*/*Z-*/*.toml
+          ./*/**/labrys-runs/*/*Z-*/history.jsonl
+          ./*/**/labrys-runs/*/*Z-*/verdict.json
+          ./*/**/labrys-runs/*/*Z-*/report/**/*
+          ./*/**/labrys-runs/*/*Z-*/logs/*.log
+          ./*/**/labrys-runs/*/*Z-*/nodes/*/command*.log
+          ./*/**/labrys-runs/*/*Z-*/internal/*.json
+        if-no-files-found: ignore
+
     # Only files that Labrys masks as it writes them are listed. The nodes' data and configuration, and the copies of your programs, stay behind.
     - name: Keep the files
       if: always()
       uses: actions/upload-artifact@v6
       with:
-        name: ${{ inputs.artifact }}
+        name: ${{ steps.artifact.outputs.name }}
         path: |
           labrys-runs/index.html
           labrys-runs/gate.json

@@ -42,7 +42,8 @@ pub use run::usage::{Samples, samples};
 pub use run::{availability, coverage, invariants, nodes, statistics};
 pub use support::delta;
 pub use types::{
-    access, class, initial, lasting, long_run, model, observer, spec, usage, verdict, violation,
+    access, class, initial, lasting, long_run, model, observer, spec, test_step, usage, verdict,
+    violation,
 };
 
 pub use builtin::catalog::ModelId;

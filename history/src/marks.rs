@@ -13,9 +13,9 @@ use serde::Deserialize;
 
 use crate::document::{Document, Span, is_blank};
 
-/// The newest version of the format, which Labrys writes. Versions 3 and 4 only add to the events
-/// of its own runs, so the recorders of the SDKs write version 2.
-pub const VERSION: u32 = 7;
+/// The newest version of the format, which Labrys writes. The versions after 2 only add to the
+/// events of its own runs, so the recorders of the SDKs write version 2.
+pub const VERSION: u32 = 8;
 
 pub(crate) const VERSION_FIELD: &str = "labrys-history";
 pub(crate) const PART_FIELD: &str = "labrys-part";

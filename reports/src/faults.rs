@@ -91,6 +91,8 @@ pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<Event
                 | Observation::Planned(_)
                 | Observation::Usage { .. }
                 | Observation::KeysRetired
+                | Observation::Step(_)
+                | Observation::TestFailed { .. }
                 | Observation::PartBegan { .. }
                 | Observation::Assertion { .. }
         ) {

@@ -159,6 +159,8 @@ fn describe(event: EventRef<'_>, seen: Observation) -> Option<String> {
         | Attached { .. }
         | Assertion { .. }
         | CommandScope { .. }
+        | Step(_)
+        | TestFailed { .. }
         | Role { leads: true, .. } => {
             return None;
         }
@@ -168,6 +170,7 @@ fn describe(event: EventRef<'_>, seen: Observation) -> Option<String> {
         Exit { node, status, .. } => format!("{node} exited ({status})"),
         Started { node, .. } => format!("{node} has started"),
         PartBegan { part, .. } => format!("part {part} of the run begins"),
+        TestBegan { name } => format!("`{name}` begins"),
         AllReady => "all nodes are ready".to_owned(),
         Overloaded { .. } => "the machine is overloaded".to_owned(),
         TearingDown | RunEnded => f.to_string(),

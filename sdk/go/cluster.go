@@ -27,13 +27,17 @@ type Cluster struct {
 }
 
 type clusterFacts struct {
-	Test       string
-	Seed       int64
-	TimeoutMs  int64 `json:"timeout_ms"`
-	nodes      map[string]*Node
-	history    *History
-	historyErr error
-	recording  sync.Once
+	Test            string
+	Seed            int64
+	TimeoutMs       int64 `json:"timeout_ms"`
+	TimeLimitMs     int64 `json:"time_limit_ms"`
+	TimeLeftMs      int64 `json:"time_left_ms"`
+	nodes           map[string]*Node
+	history         *History
+	historyErr      error
+	recording       sync.Once
+	watchdog        *time.Timer // Prints the stacks of a test that hangs.
+	hasFailedMember bool
 }
 
 // Node describes a node. Each has one pointer, so == compares them.
@@ -97,6 +101,9 @@ func exchange(call Fields, result any) error {
 func (c *Cluster) call(name string, fields Fields, result any) {
 	c.t.Helper()
 	fields["call"] = name
+	if places := placesOfCallers(); len(places) > 0 {
+		fields["at"] = places[0]
+	}
 	c.check(exchange(fields, result))
 }
 
@@ -216,6 +223,12 @@ func (c *Cluster) Nodes(except ...*Node) []*Node {
 		isLeftOut[node.Name] = true
 	}
 	return c.nodesWhere(func(s Status) bool { return s.State != "absent" && !isLeftOut[s.Name] })
+}
+
+// Others returns all nodes but these.
+func (c *Cluster) Others(than ...*Node) []*Node {
+	c.t.Helper()
+	return c.Nodes(than...)
 }
 
 // Spares returns the nodes that Start can add: those of `spare-nodes`, and removed ones.

@@ -1,20 +1,14 @@
 package labrys
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/json"
 	"flag"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
-	"regexp"
 	"runtime"
-	"runtime/debug"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -63,21 +57,22 @@ func Run(t *testing.T, system string, body func(c *Cluster), settings ...Setting
 	if err != nil {
 		t.Fatalf("labrys: %v", err)
 	}
-	var output strings.Builder
-	if !result.WasLive {
-		copyTestOutput(&output, strings.NewReader(result.Output), t.Name())
-	}
+	printed := parseTranscript(result.Output, t.Name())
+	printed.replaySubtests(t, &result)
+	output := printed.outputOf(t.Name(), &result)
 	switch {
-	case !result.Passed && output.Len() == 0:
+	case result.Message != "" && output == "":
 		t.Fatal(result.Message)
+	case result.Message != "":
+		t.Fatalf("\n%s%s", output, result.Message)
 	case !result.Passed:
-		t.Fatalf("\n%s%s", &output, result.Message)
+		t.Fatalf("a subtest has failed\n%s", output)
 	case result.Report == "":
-		t.Fatalf("labrys: the test has not reached this call when it ran again\n%s", &output)
+		t.Fatalf("labrys: the test has not reached this call when it ran again\n%s", output)
 	case result.Report == "skipped":
-		t.Skipf("\n%s", &output)
-	case output.Len() > 0:
-		t.Logf("\n%s", &output)
+		t.Skipf("\n%s", output)
+	case output != "":
+		t.Logf("\n%s", output)
 	}
 }
 
@@ -95,47 +90,16 @@ func nextRunName(t *testing.T) string {
 	return fmt.Sprintf("%s (%d)", t.Name(), earlier.(int)+1)
 }
 
-// isInBody is 1 while this process executes the body of a test, or its parallel subtests.
-var isInBody int32
-
-func runInside(t *testing.T, name string, body func(c *Cluster)) {
-	t.Helper()
-	if atomic.LoadInt32(&isInBody) == 1 {
-		// The outer process never sees this call, so no run would be for it.
-		t.Fatal("labrys: Run cannot be called inside another. In a subtest, use c.In(t)")
-	}
-	c := connect(t)
-	if c.shared.Test != name {
-		return // Another run is for this call.
-	}
-	hasReturned := false
-	// A clean-up, because it waits for the parallel subtests of body.
-	t.Cleanup(func() {
-		atomic.StoreInt32(&isInBody, 0)
-		ending := Fields{"report": "ran"}
-		if t.Failed() {
-			ending["failure"] = Fields{"error": "FAIL", "message": "its log says why"}
-		} else if !hasReturned {
-			ending["report"] = "skipped"
-		}
-		c.call("finish", ending, nil)
-	})
-	atomic.StoreInt32(&isInBody, 1)
-	defer func() {
-		if problem := recover(); problem != nil {
-			t.Fatalf("panic: %v\n%s", problem, debug.Stack())
-		}
-	}()
-	body(c)
-	hasReturned = true
-	t.SkipNow() // The rest of the test belongs to the outer process.
-}
-
 type testOutcome struct {
+	Name                    string
 	Passed                  bool
 	Message, Output, Report string
 	WasLive                 bool `json:"was_live"`
+	Tests                   []testOutcome
 }
+
+// packageDirectory is where `go test` starts this process. A test may have left it since.
+var packageDirectory, _ = os.Getwd()
 
 func runOutside(t *testing.T, name string, options Fields) (result testOutcome, err error) {
 	preventCaching()
@@ -148,15 +112,24 @@ func runOutside(t *testing.T, name string, options Fields) (result testOutcome, 
 	if err != nil {
 		return result, err
 	}
-	directory, err := os.Getwd()
-	if err != nil {
-		return result, err
+	selection := selectionOf(t.Name())
+	command := append([]string{executable, "-test.v", "-test.run=" + selection}, ownFlags()...)
+	// The recorders inside cannot see this process.
+	environment := append(os.Environ(), "LABRYS_TEST_RUN="+thisRun(), "PWD="+packageDirectory)
+	// What differs from one `go test` to the next must not reach the simulator.
+	if os.Getenv("LABRYS_SIM") != "1" {
+		if coverage := flagValue("test.gocoverdir"); coverage != "" {
+			command = append(command, "-test.gocoverdir="+coverage)
+		}
+		if deadline, isSet := t.Deadline(); isSet {
+			// A tenth of the time is left to end the run.
+			deadline = deadline.Add(-time.Until(deadline) / 10)
+			environment = append(environment, deadlineVariable+"="+deadline.Format(time.RFC3339Nano))
+		}
 	}
-	only := "^" + strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^") + "$"
 	request, err := json.Marshal(Fields{
-		"protocol": protocol, "name": name, "options": options,
-		"command": append([]string{executable, "-test.v", "-test.run=" + only}, ownFlags()...),
-		"repeat":  append([]string{"go", "test", directory, "-run", only}, ownFlags()...),
+		"protocol": protocol, "name": name, "options": options, "command": command,
+		"repeat":  append([]string{"go", "test", packageDirectory, "-run", selection}, ownFlags()...),
 		"is_live": testing.Verbose(), "is_temporary": true,
 	})
 	if err != nil {
@@ -166,19 +139,17 @@ func runOutside(t *testing.T, name string, options Fields) (result testOutcome, 
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	var printed bytes.Buffer
-	command := exec.Command(program, "own-test", string(request))
-	// The recorders inside cannot see this process.
-	command.Env = append(os.Environ(), "LABRYS_TEST_RUN="+thisRun())
-	command.Stdout = &printed
-	live, err := command.StderrPipe()
+	labrys := exec.Command(program, "own-test", string(request))
+	labrys.Dir, labrys.Env, labrys.Stdout = packageDirectory, environment, &printed
+	live, err := labrys.StderrPipe()
 	if err != nil {
 		return result, err
 	}
-	if err := command.Start(); err != nil {
+	if err := labrys.Start(); err != nil {
 		return result, err
 	}
-	copyTestOutput(os.Stdout, live, t.Name())
-	if err := command.Wait(); printed.Len() == 0 {
+	copyWithoutStatus(os.Stdout, live)
+	if err := labrys.Wait(); printed.Len() == 0 {
 		return result, fmt.Errorf("`labrys own-test` has no result (%v). Update labrys", err)
 	}
 	return result, json.Unmarshal(printed.Bytes(), &result)
@@ -208,38 +179,5 @@ func preventCaching() {
 	}
 	if log := flag.Lookup("test.testlogfile"); log != nil {
 		os.Remove(log.Value.String())
-	}
-}
-
-// ownFlags returns the arguments without those that select tests and report on them. The inner
-// process is thus the same however its test was selected, so that a failing seed fails again.
-func ownFlags() (kept []string) {
-	for i := 1; i < len(os.Args); i++ {
-		name, _, hasValue := strings.Cut(strings.TrimLeft(os.Args[i], "-"), "=")
-		known := flag.Lookup(name)
-		if known == nil || !strings.HasPrefix(name, "test.") || name == "test.short" {
-			kept = append(kept, os.Args[i])
-		} else if _, isSwitch := known.Value.(interface{ IsBoolFlag() bool }); !isSwitch && !hasValue {
-			i++
-		}
-	}
-	return kept
-}
-
-var statusLine = regexp.MustCompile(`^(?:=== [A-Z]+ .*|PASS|FAIL| *--- ([A-Z]+): (\S+) .*)\n$`)
-
-// copyTestOutput copies what the inner process prints, without the status lines of package testing,
-// which tools would take for those of this process. It names the subtests that have failed there.
-func copyTestOutput(to io.Writer, from io.Reader, test string) {
-	for lines := bufio.NewReader(from); ; {
-		line, err := lines.ReadString('\n')
-		if status := statusLine.FindStringSubmatch(line); status == nil {
-			io.WriteString(to, line)
-		} else if status[1] == "FAIL" && strings.HasPrefix(status[2], test+"/") {
-			fmt.Fprintf(to, "    %s has failed\n", status[2])
-		}
-		if err != nil {
-			return
-		}
 	}
 }

@@ -170,6 +170,8 @@ func (task task) run(needed, ctx context.Context) (verdict, error) {
 	var text strings.Builder
 	command := exec.CommandContext(needed, program, task.arguments()...)
 	command.Dir, command.Stderr = directory, &text
+	// The test decides whether the verdict is a failure of the job.
+	command.Env = append(os.Environ(), "GITHUB_ACTIONS=false", "PWD="+directory)
 	output, err := command.Output()
 	switch code := command.ProcessState.ExitCode(); {
 	case code == 0 || code == 1:

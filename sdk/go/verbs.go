@@ -94,12 +94,19 @@ func (c *Cluster) WaitForLog(node *Node, pattern string, since int64) string {
 func (c *Cluster) WaitUntil(condition func() error) {
 	c.t.Helper()
 	began := time.Now()
-	for err := condition(); err != nil; err = condition() {
-		if waited := time.Since(began); waited.Milliseconds() >= c.timeoutMs {
-			const format = "waited %.1f s for a condition, but it last returned: %v"
-			c.check(&CallError{"timeout", fmt.Sprintf(format, waited.Seconds(), err)})
-		}
+	err := condition()
+	for ; err != nil && time.Since(began).Milliseconds() < c.timeoutMs; err = condition() {
 		time.Sleep(5*time.Millisecond + time.Since(began)/50)
+	}
+	waited := time.Since(began)
+	step := Fields{"what": "wait for a condition", "took_ms": waited.Milliseconds()}
+	if err != nil {
+		step["error"] = err.Error()
+	}
+	c.call("step", step, nil)
+	if err != nil {
+		const format = "waited %.1f s for a condition, but it last returned: %v"
+		c.check(&CallError{"timeout", fmt.Sprintf(format, waited.Seconds(), err)})
 	}
 }
 
@@ -238,6 +245,13 @@ func (c *Cluster) Restart(nodes ...*Node) {
 func (c *Cluster) Remove(nodes ...*Node) {
 	c.t.Helper()
 	c.call("remove", Fields{"nodes": namesOf(nodes)}, nil)
+}
+
+// FormCluster starts the nodes that are down, and runs the description's `form-cluster` again, as
+// is needed after all were wiped.
+func (c *Cluster) FormCluster() {
+	c.t.Helper()
+	c.call("form-cluster", Fields{}, nil)
 }
 
 // MayExit says whether an exit of a node is no crash from now on.

@@ -1,12 +1,15 @@
-//! Users' tests on a cluster: one table of scenarios, through the libraries for Python, Go and
-//! Rust, on real nodes and in the simulator.
+//! Users' tests on a cluster: one table of scenarios, through the libraries for Python, Go, Rust
+//! and Java, on real nodes and in the simulator.
 //!
 //! The runners inherit `LABRYS_SEEDS`, so the slow tests can run the table with many seeds.
 
+mod comparison;
 mod inner;
 mod outside;
 mod project;
+mod report;
 mod scenarios;
+mod shared;
 
 use std::panic::{self, AssertUnwindSafe};
 use std::process::Stdio;
@@ -16,7 +19,7 @@ use labrys_prerequisites::requires;
 use regex::Regex;
 
 use self::Expected::*;
-use self::project::Language::{self, Go, Python, Rust};
+use self::project::Language::{self, Go, Java, Python, Rust};
 use self::project::Project;
 use self::project::Testbed::{self, Real, Simulated};
 use crate::common::*;
@@ -30,6 +33,8 @@ enum Expected {
     Repeatable,
     /// A failure whose message names the line that has this comment, and has these texts.
     FailureAt(&'static str, &'static [&'static str]),
+    /// The test is cut off, and shows the function in which it waits.
+    Hang,
     /// The test fails with one line that has these texts.
     Advice(&'static [&'static str]),
     /// Without `labrys` in `PATH`, the test fails with advice.
@@ -45,11 +50,13 @@ const TABLE: &[(&str, Expected)] = &[
     ("power_cut", Pass),
     ("random_faults", Pass),
     ("spare", Pass),
+    ("formed", Pass),
     ("valid_history", Pass),
     ("invalid_history", Failure(&["Stale read", "at-n2"])),
     ("failing_assertion", Repeatable),
     ("timeout", FailureAt("The timeout's line", &["to log `never logged`", "Ready to accept"])),
     ("crash", Failure(&["n2 exited unexpectedly"])),
+    ("hanging", Hang),
     ("missing_server", Advice(&["no-such-server", "Install it"])),
     ("missing_labrys", NeedsLabrys),
     ("endless", NoTraces),
@@ -123,6 +130,10 @@ fn check(project: &Project, scenario: &str) {
             let place = project.language.place_of(comment);
             assert!(printed.contains(&place), "no `{place}` in:\n{printed}");
         }
+        Hang => {
+            let printed = expect_failure(project, scenario, &["was cut off after 10 s"]);
+            captured("(?i)(sleep_?for_?ever)", &printed);
+        }
         Advice(texts) => expect_advice(finish(&mut project.runner(scenario)), texts),
         NeedsLabrys => {
             let path = std::env::var_os("PATH").unwrap();
@@ -173,8 +184,27 @@ fn a_part_of_the_table_holds_in_go() {
 #[test]
 fn a_part_of_the_table_holds_in_rust() {
     let real = ["power_cut", "timeout", "missing_server", "missing_labrys", "endless"];
-    let simulated = ["other_faults", "invalid_history"].map(|scenario| (scenario, Simulated));
+    let simulated =
+        ["other_faults", "invalid_history", "hanging"].map(|scenario| (scenario, Simulated));
     check_all(Rust, real.map(|scenario| (scenario, Real)).into_iter().chain(simulated));
+}
+
+#[requires("javac", "/usr/share/java/junit-jupiter-api.jar", "redis-server")]
+#[test]
+fn a_part_of_the_table_holds_in_java() {
+    check_all(Java, [("formed", Real), ("timeout", Real)]);
+}
+
+#[test]
+#[ignore = "slow: the whole table"]
+fn the_table_holds_on_real_nodes_in_java() {
+    check_table(Java, Real);
+}
+
+#[test]
+#[ignore = "slow: the whole table"]
+fn the_table_holds_in_the_simulator_in_java() {
+    check_table(Java, Simulated);
 }
 
 #[test]
@@ -226,12 +256,16 @@ fn go_test_keeps_its_subtests_flags_and_counts() {
     }
     go("test . -run RunnerSubtests|RunnerPanic -v").expect_code(1).expect_words(&[
         "unknown node `n9`",
-        "TestRunnerSubtests/a+b_(c)/inner has failed",
+        "--- FAIL: TestRunnerSubtests/a+b_(c)/inner",
         "<not today>",
         "--- SKIP: TestRunnerSubtests/a+b_(c)/skipped",
         "panic: <on purpose>",
         "--- FAIL: TestRunnerPanic",
     ]);
+    let mut selected = project.runner("shared");
+    selected.env("LABRYS_MEMBERS", "failing_assertion first");
+    selected.args(["-run", "Shared/fir(s|x)t|Shared/none"]);
+    finish(&mut selected).expect_code(0).expect_words(&["--- PASS: TestShared/first"]);
     // The server may have changed in between.
     for _ in 0..3 {
         let passed = go("test . -run ValidHistory").expect_code(0).printed();

@@ -1,5 +1,5 @@
-//! Builds the files of a release in `target/dist`: the archive, the wheel, the crates, and their
-//! checksums.
+//! Builds the files of a release in `target/dist`: the archive, the wheel, the crates, the jar,
+//! and their checksums.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -40,6 +40,7 @@ pub fn build() -> Result<()> {
     let programs = build_wheel(&out)?;
     build_archive(&programs, &out)?;
     build_crates(&out)?;
+    crate::java::build_jar()?;
     succeed(
         Command::new("sh")
             .args(["-c", "sha256sum -- * > ../SHA256SUMS && mv ../SHA256SUMS ."])

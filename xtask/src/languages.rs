@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::{book, built, cargo, packages, succeed, tools};
+use crate::{book, built, cargo, java, succeed, tools};
 
 /// The files that need not pass the lint of their language, one on each line.
 const OLDER_FILES: &str = include_str!("../older-files.txt");
@@ -120,17 +120,7 @@ impl Sources {
             let warnings = ["-fsyntax-only", "-Wall", "-Wextra", "-Werror"];
             succeed(Command::new("cc").args(warnings).arg(file))?;
         }
-        for file in self.newer(&["java"]) {
-            let mut javac = Command::new("javac");
-            javac.args(["-Xlint:all", "-Werror", "-sourcepath", "sdk/java", "-d"]);
-            succeed(javac.arg(built("java")).arg(file))?;
-        }
-        Ok(())
-    }
-
-    /// Installs what the lints need. The JDK is large, so only a file that needs it installs it.
-    pub fn install_lints(&self) -> Result<()> {
-        packages::install_for_lints(!self.newer(&["java"]).is_empty())
+        succeed(java::compiler(&built("java")).args(self.newer(&["java"])))
     }
 
     /// Runs rustfmt on the Rust outside the workspace, and Clippy on the packages there.

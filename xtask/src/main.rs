@@ -7,6 +7,7 @@ mod book;
 mod demo;
 mod dist;
 mod filters;
+mod java;
 mod languages;
 mod packages;
 mod tests;
@@ -30,6 +31,7 @@ const HELP: &str = "Usage: cargo xtask TASK [ARGS]
   lint       Check the code in each language, the workflows and the book
   book       Build the documentation in target/book, and check its links
   dist       Build the files of a release in target/dist
+  jar        Build only the jar for JUnit there
   setup      Install the system packages for Labrys, its tests and its lints (uses sudo apt-get)
   yardstick  Measure the CPU time in which default runs find published bugs (about an hour)
   store      Test the reference store in its own simulator: random runs, scenarios, model checking
@@ -66,9 +68,10 @@ fn run() -> Result<ExitCode> {
         "demo" if args.is_empty() => demo::run()?,
         "setup" if args.is_empty() => {
             packages::install_for_tests(false)?;
-            languages::Sources::find()?.install_lints()?;
+            packages::install_for_lints()?;
         }
         "book" if args.is_empty() => book::build()?,
+        "jar" if args.is_empty() => java::build_jar()?,
         "dist" if args.is_empty() => dist::build()?,
         "lint" if args.is_empty() => lint()?,
         "" | "help" | "--help" | "-h" => print!("{HELP}"),
@@ -89,7 +92,7 @@ fn lint() -> Result<()> {
             .args(["ci", "nightly", "release"].map(|name| format!(".github/workflows/{name}.yml"))),
     )?;
     let sources = languages::Sources::find()?;
-    sources.install_lints()?;
+    packages::install_for_lints()?;
     languages::lint_python()?;
     sources.lint_go()?;
     sources.lint_shell()?;

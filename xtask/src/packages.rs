@@ -20,7 +20,11 @@ const FOR_LINTS: &[Package] = &[
     ("golang-go", "go"),
     ("python3-venv", "/usr/share/doc/python3-venv"),
     ("shellcheck", "shellcheck"),
+    ("libzookeeper-java", "/usr/share/java/zookeeper.jar"),
 ];
+
+const FOR_JAVA: &[Package] =
+    &[("default-jdk-headless", "javac"), ("junit5", "/usr/share/java/junit-jupiter-api.jar")];
 
 const FOR_TESTS: &[Package] = &[
     ("chromium", "chromium"),
@@ -35,6 +39,11 @@ const FOR_TESTS: &[Package] = &[
     ("python3", "python3"),
     ("python3-etcd3", "/usr/lib/python3/dist-packages/etcd3/__init__.py"),
     ("python3-pytest", "pytest-3"),
+    ("python3-pytest-cov", "/usr/share/doc/python3-pytest-cov/copyright"),
+    ("python3-pytest-rerunfailures", "/usr/share/doc/python3-pytest-rerunfailures/copyright"),
+    ("python3-pytest-subtests", "/usr/share/doc/python3-pytest-subtests/copyright"),
+    ("python3-pytest-timeout", "/usr/share/doc/python3-pytest-timeout/copyright"),
+    ("python3-pytest-xdist", "/usr/share/doc/python3-pytest-xdist/copyright"),
     ("python3-venv", "/usr/share/doc/python3-venv"),
     ("skopeo", "skopeo"),
     ("umoci", "umoci"),
@@ -58,6 +67,7 @@ const SERVERS_OF_SLOW_TESTS: &[Package] = &[
     ("postgresql", "pg_ctlcluster"),
     ("rabbitmq-server", "rabbitmqctl"),
     ("tarantool", "tarantool"),
+    ("libzookeeper-java", "/usr/share/java/zookeeper.jar"),
 ];
 
 /// Storage engines and an exerciser for the fault-injecting disk, tests for the simulator, and the
@@ -76,24 +86,26 @@ const FOR_SLOW_TESTS: &[Package] = &[
     ("libc6-dev-arm64-cross", "/usr/aarch64-linux-gnu/lib/libc.a"),
 ];
 
-/// The toolchain for the Java recorder. It is large, so only `--all` installs it.
-const TOOLCHAINS: &[Package] = &[("default-jdk-headless", "javac")];
-
 /// Installs what `labrys test` needs.
 pub fn install_for_labrys() -> Result<()> {
     install(FOR_LABRYS)
 }
 
 /// Installs what the lints need.
-pub fn install_for_lints(with_java: bool) -> Result<()> {
-    install(&[FOR_LINTS, if with_java { TOOLCHAINS } else { &[] }].concat())
+pub fn install_for_lints() -> Result<()> {
+    install(&[FOR_LINTS, FOR_JAVA].concat())
+}
+
+/// Installs what the jar needs.
+pub fn install_for_java() -> Result<()> {
+    install(FOR_JAVA)
 }
 
 /// Installs what the tests need. If a package cannot be installed, this fails when `all` is set.
 /// Otherwise it prints a warning, and the tests that need the package are ignored.
 pub fn install_for_tests(all: bool) -> Result<()> {
     install_for_labrys()?;
-    let large = if all { [TOOLCHAINS, FOR_SLOW_TESTS].concat() } else { Vec::new() };
+    let large = [FOR_JAVA, if all { FOR_SLOW_TESTS } else { &[] }].concat();
     let servers = [SERVERS, if all { SERVERS_OF_SLOW_TESTS } else { &[] }].concat();
     for result in [install(FOR_TESTS), install_servers(&servers), install(&large)] {
         match result {

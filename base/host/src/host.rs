@@ -84,9 +84,13 @@ pub trait Host: Send + Sync {
     /// is configured with.
     ///
     /// # Errors
-    /// [`TimedOut`](io::ErrorKind::TimedOut) if it had to be killed after `within`. Any other error
-    /// means that it has not started, as on a host that is not this machine.
-    fn execute(&self, _command: &mut Command, _within: Duration) -> io::Result<ExitStatus> {
+    /// [`TimedOut`](io::ErrorKind::TimedOut) if it had to be killed, because `time_left` was zero.
+    /// Any other error means that it has not started, as on a host that is not this machine.
+    fn execute(
+        &self,
+        _command: &mut Command,
+        _time_left: &dyn Fn() -> Duration,
+    ) -> io::Result<ExitStatus> {
         Err(io::Error::new(io::ErrorKind::Unsupported, "it must run on this machine"))
     }
 

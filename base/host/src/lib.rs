@@ -31,3 +31,9 @@ pub use placeholders::{escape, expand, variables_in};
 pub use process::{ProcessIdentity, ProcessState, Signal};
 pub use text_files::{FileSearch, TextFile};
 pub use usage::Usage;
+
+/// Returns a function that tells how much of `within` is left, counted from now.
+pub fn countdown(within: std::time::Duration) -> impl Fn() -> std::time::Duration {
+    let began = std::time::Instant::now();
+    move || within.saturating_sub(began.elapsed())
+}

@@ -68,7 +68,7 @@ impl Format {
     /// Returns the version that this Labrys writes.
     pub const fn version(self) -> u32 {
         match self {
-            Format::Run => 7,
+            Format::Run => 8,
             Format::Verdict => 5,
             Format::Gate => 4,
             Format::Progress => 5,

@@ -18,6 +18,7 @@ pub mod observer;
 pub(crate) mod outage;
 pub(crate) mod outage_table;
 pub mod spec;
+pub mod test_step;
 pub mod usage;
 mod validity;
 pub mod verdict;

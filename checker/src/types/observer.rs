@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::account::TrialCoverage;
 use super::lasting::{LastingFault, Promise};
+use super::test_step::{SourceLine, TestStep};
 use super::usage::Resource;
 use super::violation::ViolationId;
 use serde_json::{Value as Json, json};
@@ -90,6 +91,13 @@ pub enum Observation {
         took_ms: u64,
         log_file: String,
     },
+    /// One of several tests that share the cluster begins.
+    TestBegan { name: String },
+    /// A call of a test that drives the cluster has ended.
+    Step(TestStep),
+    /// Such a test says that it has failed. `stack` has the places in its source, the innermost
+    /// last. The `Command` at its end is the violation.
+    TestFailed { name: String, message: String, stack: Vec<SourceLine> },
     /// What the outcomes of the commands rest on, and what they leave out, in the words of a
     /// verdict.
     CommandScope { assumptions: Vec<String>, not_checked: Vec<String> },

@@ -10,6 +10,7 @@ use labrys_recorded::result::RunResult;
 use labrys_recorded::runs;
 use labrys_reports::ViolationSummary;
 use labrys_run::runner::RunRequest;
+use labrys_run::suite::TestsOfRun;
 use labrys_run::swarm;
 use labrys_seed::Seed;
 use labrys_testbed::process::lock;
@@ -139,6 +140,8 @@ pub struct SeriesObserver<'a> {
     pub on_progress: &'a (dyn Fn(u64, &str) + Sync),
     /// Receives the verdict of a run early, if its follow-ups would hold it up.
     pub announce: Announce<'a>,
+    /// Receives the seed of a run, and how the tests that drove its cluster have ended.
+    pub on_tests: &'a (dyn Fn(u64, TestsOfRun) + Sync),
     /// Receives the result of each run at its end.
     pub on_result: &'a (dyn Fn(&RunResult) + Sync),
 }
@@ -146,7 +149,12 @@ pub struct SeriesObserver<'a> {
 impl Default for SeriesObserver<'_> {
     /// Ignores everything.
     fn default() -> Self {
-        SeriesObserver { on_progress: &|_, _| (), announce: &|_| (), on_result: &|_| () }
+        SeriesObserver {
+            on_progress: &|_, _| (),
+            announce: &|_| (),
+            on_tests: &|_, _| (),
+            on_result: &|_| (),
+        }
     }
 }
 

@@ -214,7 +214,8 @@ impl Tester {
             | Message::Progress(_)
             | Message::Began(..)
             | Message::Note(_)
-            | Message::Step(..) => {}
+            | Message::Step(..)
+            | Message::Tests(_) => {}
         }
     }
 
@@ -235,6 +236,7 @@ impl Tester {
         };
         let listener = |message| match message {
             Message::Progress(activity) => (observer.on_progress)(slot.seed, &activity),
+            Message::Tests(tests) => (observer.on_tests)(slot.seed, tests),
             other => self.log_new_warning(&request, other),
         };
         let caller = Caller {

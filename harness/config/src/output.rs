@@ -69,6 +69,15 @@ pub fn create(directory: &Path, content: Content) -> io::Result<()> {
     Ok(())
 }
 
+/// Removes the directory of a test's runs, if Labrys has created it and no run is left in it.
+pub fn remove_if_empty(directory: &Path) -> io::Result<()> {
+    if Content::of(directory) == Some(Content::Runs) && fs::read_dir(directory)?.count() == 1 {
+        fs::remove_file(directory.join(MARK))?;
+        fs::remove_dir(directory)?;
+    }
+    Ok(())
+}
+
 /// Writes a campaign file into the directory of a test. That may be one of the user's, as with
 /// `--out .`, and their campaigns look like ours, so a comment tells them apart.
 pub fn write_campaign(file: &Path, campaign: &str) -> anyhow::Result<()> {

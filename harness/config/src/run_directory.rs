@@ -78,8 +78,6 @@ files! { run =>
     clients_log: "nodes/clients.log";
     /// The standard error of the programs of the user's faults.
     faults_log: "nodes/faults.log";
-    /// How the user's test says that it has ended, for the library that has started it.
-    finish_of_test: "internal/finish.json";
     /// What `labrys shrink` has found to be the cause of the violation.
     cause: "internal/cause.json";
     /// The steps related to the violation of a simulated run.

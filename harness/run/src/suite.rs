@@ -8,9 +8,12 @@ use labrys_config::TestConfig;
 use labrys_config::run_directory::RunDirectory;
 use labrys_faults::types::Scheduled;
 use labrys_history::Recorder;
+use serde::{Deserialize, Serialize};
 
 use crate::control::ControlSocket;
 use crate::faults::FaultDriver;
+use crate::runner::Message;
+use crate::runner::child::tell;
 use crate::under_test::Cluster;
 
 /// Finds the suite of a run that has a command, once its cluster is up.
@@ -42,4 +45,37 @@ pub trait Suite: Send + Sync {
 
     /// Runs the commands that follow the recovery, one after another.
     async fn finish(&self) -> Result<()>;
+}
+
+/// How the tests that have driven the cluster of a run have ended.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct TestsOfRun {
+    /// The command as a whole. If no tests share the cluster, this is the test.
+    pub whole: EndedTest,
+    /// The tests that have shared the cluster, in their order.
+    pub members: Vec<EndedTest>,
+    /// Whether further members may need a new cluster.
+    pub is_cut_short: bool,
+    /// The texts of all `note` calls.
+    pub notes: String,
+}
+
+/// How one test has ended.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct EndedTest {
+    /// Its name.
+    pub name: String,
+    /// Its own message, if it has said that it failed.
+    pub failure: Option<String>,
+    /// What Labrys has found in it, such as a violation in the history that it has recorded.
+    pub findings: Vec<String>,
+    /// The `report` of its `finish` call.
+    pub report: serde_json::Value,
+}
+
+impl TestsOfRun {
+    /// Sends this to the caller of the run. No file carries it, so a full disk cannot lose it.
+    pub fn tell(self) {
+        tell(Message::Tests(self));
+    }
 }

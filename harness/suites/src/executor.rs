@@ -227,8 +227,14 @@ impl Executor {
         let executed = self.execute(command, turn, within).await?;
         let took = began.elapsed();
         let is_read_only = self.why_read_only().is_some();
-        let circumstances =
-            Circumstances { config: &self.config, command, phase, within, is_read_only };
+        let circumstances = Circumstances {
+            config: &self.config,
+            command,
+            phase,
+            within,
+            is_read_only,
+            has_used_keys: false,
+        };
         let mut judgement = tokio::task::block_in_place(|| circumstances.judge(&executed));
         for history in &executed.results.histories {
             // Only now, because the verdict could depend on what the masks hide.
@@ -339,7 +345,7 @@ impl Executor {
             words: command.words.clone(),
             node: command.node,
             working_directory: self.working_directory.clone(),
-            within,
+            time_left: Box::new(labrys_host::countdown(within)),
             variables: Vec::new(),
             terminal: None,
         };

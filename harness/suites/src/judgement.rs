@@ -56,6 +56,8 @@ pub(super) struct Circumstances<'a> {
     pub within: Duration,
     /// Whether the simulator has failed to make its directory writable.
     pub is_read_only: bool,
+    /// Whether other tests may have left values in the keys of its histories.
+    pub has_used_keys: bool,
 }
 
 impl Circumstances<'_> {
@@ -224,7 +226,10 @@ impl Circumstances<'_> {
                 "recorded {file}, which is invalid unless its keys had values before. Use fresh \
                  keys, or write each one first"
             ));
-        } else if let Some((kind, reason)) = first_doubt(&verdict) {
+        } else if let Some((kind, reason)) = first_doubt(&verdict)
+            // Such a test may only read what an earlier one has written.
+            && !(self.has_used_keys && kind == UnknownKind::NothingTested)
+        {
             judgement.add_undecided(
                 kind,
                 format!("recorded {file}, which could not be decided: {reason}"),
@@ -249,6 +254,7 @@ impl Circumstances<'_> {
         let spec = CheckSpec {
             model: (!name.is_empty()).then_some(name),
             consistency: (consistency != Level::default().name()).then(|| consistency.clone()),
+            initial: self.has_used_keys.then(|| CheckSpec::UNKNOWN.to_owned()),
             read: options,
             ..CheckSpec::default()
         };

@@ -22,15 +22,21 @@ const READ_BYTES: usize = 64 << 10;
 
 /// Waits for a command's output. Kills its process group on a timeout, or if its standard output
 /// exceeds the limit.
-pub(crate) fn output_within(child: Child, within: Duration) -> io::Result<Output> {
+pub(crate) fn output_within(child: Child, time_left: &dyn Fn() -> Duration) -> io::Result<Output> {
+    let within = time_left();
     let group = Pid::from_child(&child);
     let (sender, receiver) = mpsc::channel();
     std::thread::Builder::new().name("command".to_owned()).spawn(move || {
         // The receiver is gone if the command outlived its SIGKILL, e.g. in uninterruptible sleep.
         let _ = sender.send(wait_with_output(child));
     })?;
-    if let Ok(output) = receiver.recv_timeout(within) {
-        return output;
+    loop {
+        if let Ok(output) = receiver.recv_timeout(time_left()) {
+            return output;
+        }
+        if time_left().is_zero() {
+            break;
+        }
     }
     // The group's leader has not been reaped, so the ID cannot have been reused.
     let killed = kill_process_group(group, Signal::KILL);

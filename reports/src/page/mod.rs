@@ -11,6 +11,7 @@ mod diagram;
 pub(crate) mod explanation;
 pub(crate) mod head;
 pub(crate) mod sections;
+mod steps;
 
 use labrys_checker::verdict::Validity;
 use maud::{DOCTYPE, Html, html};
@@ -51,6 +52,7 @@ pub(crate) fn html(facts: &Facts<'_>, pictures: &Rendered) -> String {
         format!("{} {} · {}", summary::word(validity), facts.headline(), shortened(subject, 200));
     let logs = Logs::of(facts);
     let held = columns::Held::of(facts);
+    let tests = steps::Test::all_of(facts);
     let is_explained = explanation::is_needed(facts);
     let summary = html! {
         (sections::exercised(facts))
@@ -60,8 +62,9 @@ pub(crate) fn html(facts: &Facts<'_>, pictures: &Rendered) -> String {
     let body = html! {
         body class=(validity.name()) data-timeline="not started" {
             (head::header(facts))
-            (navigation(facts, &logs, pictures))
+            (navigation(facts, &logs, pictures, !tests.is_empty()))
             main {
+                (steps::section(facts, &logs, &tests))
                 @if let Some((cause, svg)) = run.cause.as_ref().zip(pictures.cause_svg.as_ref()) {
                     (cause.section(svg))
                 }
@@ -121,10 +124,11 @@ pub(crate) fn badge(validity: Validity) -> Html {
     html! { span.badge.(validity.name()) { (summary::word(validity)) } }
 }
 
-fn navigation(facts: &Facts<'_>, logs: &Logs<'_>, pictures: &Rendered) -> Html {
+fn navigation(facts: &Facts<'_>, logs: &Logs<'_>, pictures: &Rendered, has_test: bool) -> Html {
     let explained = explanation::is_needed(facts);
     html! {
         nav aria-label="Sections" {
+            @if has_test { a href="#test" { "Test" } }
             @if facts.inputs.run.cause.is_some() { a href="#cause" { "Cause" } }
             @if explained {
                 a href="#explanation" { "Explanation" }

@@ -99,7 +99,9 @@ def _run(options: dict[str, Any], path: str) -> tuple[int, str, str]:
         for value in values if isinstance(values, (list, tuple)) else [values]:
             if value is not None and value is not False:
                 command.append(f"--{name.replace('_', '-')}" + ("" if value is True else f"={value}"))
-    done = subprocess.run([*command, path], stdin=subprocess.DEVNULL, capture_output=True, encoding="utf-8", errors="replace")
+    # The test decides whether the verdict is a failure of the job.
+    environment = {name: value for name, value in os.environ.items() if name != "GITHUB_ACTIONS"}
+    done = subprocess.run([*command, path], env=environment, stdin=subprocess.DEVNULL, capture_output=True, encoding="utf-8", errors="replace")
     return done.returncode, done.stdout, done.stderr
 
 

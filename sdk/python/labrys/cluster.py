@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import sys
 import time
 
 from .recorder import History, history_of_test
@@ -14,6 +16,8 @@ if TYPE_CHECKING:
     Ending = TypeVar("Ending", bound=Callable[[], object])
 
 PROTOCOL = 1
+
+_SOCKET = os.environ.get("LABRYS_CONTROL", "")  # A test may clear its environment.
 
 __tracebackhide__ = True  # pytest then shows the line of the test that has called this module.
 
@@ -49,6 +53,38 @@ def _words(words: Iterable[object]) -> list[str]:
     if isinstance(words, str):
         raise ClusterError(f"{words!r} must be a list of arguments, because no shell splits it")
     return [str(word) for word in words]
+
+
+def call_run(call: dict[str, Any]) -> dict[str, Any]:
+    """Makes a call of a test, on a connection of its own, and returns the reply."""
+    import json
+    import socket
+
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(_SOCKET)
+        connection.sendall(json.dumps(call).encode() + b"\n")
+        with connection.makefile("rb") as replies:
+            reply: dict[str, Any] = json.loads(replies.readline())
+            return reply
+
+
+def place_in_source(path: str, line: int) -> str | None:
+    """Returns `FILE:LINE`, relative to where Labrys has started the test, unless the file is part of Python or of a library."""
+    libraries = (os.path.dirname(__file__) + os.sep, os.path.dirname(os.__file__) + os.sep, "<")
+    if path.startswith(libraries) or "-packages" + os.sep in path:
+        return None
+    return f"{os.path.relpath(path, os.environ.get('PWD'))}:{line}"
+
+
+def _place_of_caller() -> str | None:
+    """Returns the line of the test that is being executed, or else of the user's innermost function."""
+    place = None
+    frame: Any = sys._getframe()
+    while frame is not None:
+        if place is None or frame.f_code.co_name.startswith("test"):
+            place = place_in_source(frame.f_code.co_filename, frame.f_lineno) or place
+        frame = frame.f_back
+    return place
 
 
 class Fault:
@@ -178,9 +214,7 @@ class Cluster:
         self._is_fault = is_fault
         self._endings: list[Callable[[], object]] = []
         greeting = self._call("hello", protocol=PROTOCOL)
-        self._test: str = greeting["test"]
         self._timeout: float = greeting["timeout_ms"] / 1000
-        self._time_limit: float = greeting["time_limit_ms"] / 1000
         self._all = {facts["name"]: Node(self, facts) for facts in self._call("nodes")}
         self.seed: int = greeting["seed"]
         """A seed for the random choices of a test."""
@@ -188,6 +222,7 @@ class Cluster:
         """In a fault, the nodes that its target has selected."""
 
     def _call(self, call: str, **fields: Any) -> Any:
+        fields["at"] = None if self._is_fault else _place_of_caller()
         reply = self._exchange({"call": call, **{name: value for name, value in fields.items() if value is not None}})
         if "error" in reply:
             raise _ERRORS[reply["error"]["kind"]](reply["error"]["message"])
@@ -239,14 +274,21 @@ class Cluster:
             try:
                 value = condition()
                 if value:
-                    return value
+                    break
             except Exception as raised:  # noqa: BLE001 (the user's client may raise anything)
                 error = raised
             waited = time.monotonic() - began
             if waited >= (self._timeout if timeout is None else timeout):
                 seen = f"returned {value!r}" if error is None else f"raised {error!r}"
+                self._record_wait(began, f"it last {seen}")
                 raise Timeout(f"waited {waited:.1f} s for a condition, but it last {seen}") from error
             time.sleep(min(max(waited / 8, 0.005), 0.2))
+        self._record_wait(began, None)
+        return value
+
+    def _record_wait(self, began: float, error: str | None) -> None:
+        if not self._is_fault:
+            self._call("step", what="wait for a condition", took_ms=_milliseconds(time.monotonic() - began), error=error)
 
     def begin(self, kind: str, *nodes: Node | Iterable[Node], **fields: Any) -> Fault:
         """Begins any fault. `kind` and `fields` are as in a schedule, and `nodes` are its target."""
@@ -316,6 +358,10 @@ class Cluster:
     def remove(self, *nodes: Node | Iterable[Node]) -> None:
         """Stops nodes for good, and makes them spares. Telling the system about it is up to you."""
         self._call("remove", nodes=_names(nodes))
+
+    def form_cluster(self) -> None:
+        """Starts the nodes that are down, and runs the description's `form-cluster` again, as is needed after all were wiped."""
+        self._call("form-cluster")
 
     def run(self, *words: object, timeout: float | None = None) -> str:
         """Runs a command in the clients' network, and returns its output. Raises `Unavailable` if it fails."""

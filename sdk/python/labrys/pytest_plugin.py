@@ -1,44 +1,53 @@
-"""Runs each test that has the mark `labrys` on a cluster of its own. See docs/own-tests.md.
+"""Runs each test that has the mark `labrys` on a cluster. See docs/own-tests.md.
 
-The nodes are in the namespaces of a run, so Labrys starts pytest again there, for that one test. The inner pytest passes its reports
-to the outer one, which shows them as if it had run the test itself.
+The nodes are in the namespaces of a run, so Labrys starts `pytest_inner` there. Here, a test goes through pytest's usual steps, so all
+plugins see it. Its set-up runs Labrys, and each step then gets the report that it had inside.
 """
 
 from __future__ import annotations
 
 import contextlib
-import faulthandler
+import dataclasses
+import functools
 import json
 import os
-import pickle
-import socket
+import shlex
 import subprocess
 import sys
-from typing import Any, Iterator
+from typing import Any, Callable, Iterator
 
 import pytest
+from _pytest.skipping import evaluate_skip_marks
 
+from . import pytest_coverage
 from .checking import Error, _program
-from .cluster import PROTOCOL, Cluster
+from .cluster import PROTOCOL, Cluster, call_run
 from .parts import this_run
+from .pytest_arguments import address, has_skip_decorator, passed_on
 
-SOCKET = os.environ.get("LABRYS_CONTROL")
-"""Set only in the inner pytest."""
+_IS_INSIDE = "LABRYS_CONTROL" in os.environ
 
-_STDERR = pytest.StashKey[int]()
-"""The inner pytest's standard error, which no capture redirects."""
+_SCOPES: dict[str, Any] = {"function": pytest.Item, "class": pytest.Class, "module": pytest.File, "session": pytest.Session}
 
-_parsers: list[pytest.Parser] = []
-"""The last one knows the defaults of this session's options."""
+# An argument may have 128 KiB.
+_ARGUMENT_CHARS = 100_000
 
-# These options choose tests and report on them, which is the job of the outer pytest. Leaving them out also keeps the inner one the
-# same however a test was selected, so that a failing seed fails again. `-k` and `-m` are passed on, because hooks skip tests by them.
-_OUTER_OPTIONS = frozenset(
-    """file_or_dir deselect ignore ignore_glob maxfail lf failedfirst newfirst stepwise stepwise_skip cacheclear
-    verbose quiet color reportchars no_header no_summary durations xmlpath junitprefix capture plugins inifilename rootdir basetemp
-    log_file numprocesses maxprocesses dist distload tx loadgroup cov_source cov_report reruns timeout htmlpath report_log
-    labrys_sim labrys_seed labrys_seeds labrys_options override_ini""".split()  # noqa: SIM905
-)
+
+@dataclasses.dataclass
+class _Attempt:
+    """What has happened to a test inside."""
+
+    passed: bool
+    message: str
+    output: str
+    notes: list[dict[str, Any]]
+
+
+_ATTEMPT = pytest.StashKey[_Attempt]()
+"""An attempt that pytest has not yet asked for. The first test of a group makes those of all."""
+
+_REPORTS = pytest.StashKey["list[Any]"]()
+"""The reports of a test's current attempt."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -46,201 +55,153 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption("--labrys-sim", action="store_true", help="run the tests in the simulator, as LABRYS_SIM=1 does")
     group.addoption("--labrys-seeds", metavar="N", help="run each test with N seeds, as LABRYS_SEEDS does")
     group.addoption("--labrys-seed", metavar="SEED", help="the seed, or the first of several, as LABRYS_SEED is")
-    group.addoption("--labrys-options", help="internal: the options of the outer pytest")
-    group.addoption("--labrys-directory", help="internal: the working directory of the outer pytest")
-    _parsers.append(parser)
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_cmdline_main(config: pytest.Config) -> None:
-    if config.option.labrys_options:
-        options = pickle.loads(config.option.labrys_options.encode("latin-1"))
-        vars(config.option).update(options)
-        vars(config.known_args_namespace).update(options)  # `-W` is read from there.
-    if SOCKET:
-        # `addopts` may ask for these too.
-        defaults = vars(_parsers[-1].parse_known_args([]))
-        for name in _OUTER_OPTIONS & set(defaults) - {"file_or_dir", "capture", "plugins", "verbose", "no_header", "no_summary", "override_ini"}:
-            setattr(config.option, name, defaults[name])
-        config.option.verbose = -2
-        del config.args[:-1]
-        config.pluginmanager.register(_Inner())
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "labrys(system, **options): run the test on a cluster; the options are a campaign's")
+    config.addinivalue_line("markers", "labrys(system, scope, **options): run the test on a cluster; the options are a campaign's")
 
 
-def _exchange(call: dict[str, Any]) -> dict[str, Any]:
-    with socket.socket(socket.AF_UNIX) as connection:
-        connection.connect(SOCKET or "")
-        connection.sendall(json.dumps(call).encode() + b"\n")
-        with connection.makefile("rb") as replies:
-            reply: dict[str, Any] = json.loads(replies.readline())
-            return reply
-
-
-@pytest.fixture
-def cluster(request: pytest.FixtureRequest) -> Cluster:
+@pytest.fixture(scope="session")
+def cluster() -> Cluster:
     """The cluster of a test that has the mark `labrys`."""
-    if not SOCKET:
+    if not _IS_INSIDE:
         pytest.fail('the fixture `cluster` needs a system. Add @pytest.mark.labrys(system="...") to the test', pytrace=False)
-    cluster = Cluster(_exchange)
-    # Shows where a test hangs, before Labrys kills it.
-    faulthandler.dump_traceback_later(cluster._time_limit * 0.7, file=request.config.stash[_STDERR])
-    return cluster
+    return Cluster(call_run)
 
 
-class _Inner:
-    """Passes the outcome of the one test to Labrys."""
+def _runs_in_labrys(item: pytest.Item) -> bool:
+    return not _IS_INSIDE and item.get_closest_marker("labrys") is not None and not item.config.getoption("setuponly", False)
 
-    def __init__(self) -> None:
-        self._reports: list[dict[str, Any]] = []
-        self._failure: dict[str, str] | None = None
-        self._exit_reason: str | None = None
-        self._skipping_fixture: str | None = None
-        self._has_skip_decorator = False
 
-    @pytest.hookimpl(hookwrapper=True)
-    def pytest_fixture_setup(self, fixturedef: Any) -> Iterator[None]:
-        outcome: Any = yield
-        if outcome.excinfo is not None and self._skipping_fixture is None:  # It is read only if the set-up ends as skipped.
-            self._skipping_fixture = fixturedef.argname
+def pytest_collection_finish(session: pytest.Session) -> None:
+    for item in filter(_runs_in_labrys, session.items):
+        steps = {"setup": functools.partial(_set_up, item, item.setup), "runtest": functools.partial(_log_subtests, item)}
+        vars(item).update(steps, teardown=lambda: None)
 
-    @pytest.hookimpl(hookwrapper=True, tryfirst=True)
-    def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> Iterator[None]:
-        outcome: Any = yield
-        report = outcome.get_result()
-        self._has_skip_decorator = _has_skip_decorator(item)
-        if report.failed and self._failure is None:
-            raised = call.excinfo
-            message = str(report.longrepr if raised is None else raised.exconly(tryshort=True))
-            self._failure = {"error": "Failed" if raised is None else raised.typename, "message": message}
 
-    @pytest.hookimpl(tryfirst=True)
-    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        self._reports.append(self._config.hook.pytest_report_to_serializable(config=self._config, report=report))
-        if report.failed:  # The teardown may hang, or end the process.
-            self._finish()
+@pytest.hookimpl(optionalhook=True, tryfirst=True)
+def pytest_timeout_set_timer(item: pytest.Item) -> bool | None:
+    """pytest-timeout acts inside, where it sees the test's stack, and does not count the start of the cluster."""
+    return _runs_in_labrys(item) or None
 
-    @pytest.hookimpl(hookwrapper=True, tryfirst=True)
-    def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> Iterator[None]:
-        # The outer pytest has decided to run it, by options and variables that this one may lack.
-        selected = items[:]
+
+@pytest.hookimpl(hookwrapper=True, tryfirst=True)
+def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> Iterator[None]:
+    reports = item.stash.get(_REPORTS, [])
+    inner = next((report for report in reports if not _is_of_subtest(report) and report.when == call.when), None)
+    if inner is None or call.excinfo is not None:
         yield
-        items[:] = items or selected
-        for node in (node for item in items for node in item.listchain()):
-            node.own_markers[:] = [mark for mark in node.own_markers if mark.name not in ("skip", "skipif")]
-
-    def pytest_sessionstart(self, session: pytest.Session) -> None:
-        self._config = session.config
-        session.config.stash[_STDERR] = os.dup(2)
-
-    def pytest_collection_finish(self) -> None:
-        os.chdir(self._config.option.labrys_directory or ".")
-
-    def pytest_keyboard_interrupt(self, excinfo: pytest.ExceptionInfo[BaseException]) -> None:
-        # `pytest.exit`, or `q` in the debugger.
-        self._exit_reason = str(getattr(excinfo.value, "msg", "interrupted"))
-        self._failure = self._failure or {"error": "Exit", "message": self._exit_reason}
-
-    @pytest.hookimpl(tryfirst=True)
-    def pytest_report_teststatus(self, report: pytest.TestReport) -> tuple[str, str, str]:
-        return "", "", ""
-
-    def pytest_sessionfinish(self) -> None:
-        if self._reports or self._exit_reason is not None:
-            self._finish()
-        # What remains to be printed is the summary of a session that the user has not started.
-        sys.stdout.flush()
-        os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
-
-    def _finish(self) -> None:
-        report: dict[str, Any] = {"reports": self._reports, "exit_reason": self._exit_reason}
-        report.update(skipping_fixture=self._skipping_fixture, has_skip_decorator=self._has_skip_decorator)
-        _exchange({"call": "finish", "failure": self._failure, "report": json.loads(json.dumps(report, default=repr))})
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
-    if SOCKET or item.get_closest_marker("labrys") is None or item.config.getoption("setuponly", False):
-        return None
-    hook = item.ihook
-    hook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
-    reports, exit_reason = _reports_of(item)
-    # The fixtures of earlier tests end here, if the next test is outside their scope.
-    ending = pytest.CallInfo.from_call(lambda: item.session._setupstate.teardown_exact(nextitem), "teardown")
-    has_teardown = bool(reports) and reports[-1].when == "teardown"
-    if ending.excinfo is not None and has_teardown and not reports[-1].failed:
-        reports.pop()
-    if ending.excinfo is not None or (reports and not has_teardown):
-        reports.append(pytest.TestReport.from_item_and_call(item, ending))
-    for report in reports:
-        hook.pytest_runtest_logreport(report=report)
-    hook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
-    if exit_reason is not None:
-        pytest.exit(exit_reason)
-    return True
-
-
-def _reports_of(item: pytest.Item) -> tuple[list[pytest.TestReport], str | None]:
-    """Runs a test in Labrys. Returns the reports of its set-up, its call and its teardown, and the reason if it has ended the session."""
-    from _pytest.skipping import evaluate_skip_marks
-
-    try:
-        skip = evaluate_skip_marks(item)
-        if skip:
-            return _without_test(item, "skipped", (str(item.path), (item.location[1] or 0) + 1, skip.reason)), None
-        result = _run(item)
-    except (Error, TypeError, pytest.fail.Exception) as error:
-        return _without_test(item, "failed", str(error)), None
-    inner = result["report"] or {"reports": [], "exit_reason": None}
-    reports = [_restored(item, data) for data in inner["reports"]]
-    if inner["exit_reason"] is not None:
-        return (reports if any(report.failed for report in reports) else []), inner["exit_reason"]
-    if all(report.passed and report.when != "call" for report in reports):
-        message = result["message"] or "labrys: the test has not run to its end on the cluster"
-        return _without_test(item, "failed", "\n".join(filter(None, [message, result["output"]]))), None
-    skipped = next((report for report in reports if report.skipped), None)
-    if result["passed"] and skipped is not None and _is_skipped_only_inside(item, skipped, inner):
-        reason = skipped.longrepr[2] if isinstance(skipped.longrepr, tuple) else skipped.longrepr
-        advice = "If that depends on a variable, name it in the description's `pass-environment`"
-        return _without_test(item, "failed", f"labrys: the test has not run, because it is skipped only on the cluster ({reason}). {advice}"), None
-    return _with_findings(reports, result), None
-
-
-def _without_test(item: pytest.Item, outcome: str, text: Any) -> list[pytest.TestReport]:
-    def report(when: Any, outcome: Any, text: Any = None) -> pytest.TestReport:
-        return pytest.TestReport(item.nodeid, item.location, dict.fromkeys(item.keywords, 1), outcome, text, when)
-
-    return [report("setup", "passed"), report("call", outcome, text), report("teardown", "passed")]
-
-
-def _restored(item: pytest.Item, data: dict[str, Any]) -> pytest.TestReport:
-    """Returns a report of the inner pytest as one of `item`."""
-    report: pytest.TestReport = item.config.hook.pytest_report_from_serializable(config=item.config, data=data)
-    report.nodeid, report.location = item.nodeid, item.location
-    if item.config.option.capture == "no" and report.when == "teardown":
+        return
+    if inner.failed:
+        # For plugins that look at the error, as `--only-rerun` does.
+        call.excinfo = pytest.CallInfo.from_call(functools.partial(_raise_like, inner), call.when).excinfo
+    outcome: Any = yield
+    call.excinfo = None  # The debugger has had the real one.
+    report = outcome.get_result()
+    vars(report).pop("wasxfail", None)
+    vars(report).update(vars(inner))
+    del report.labrys_failure
+    if item.config.option.capture == "no" and call.when == "teardown":
         print(report.capstdout + report.capstderr, end="")
-    if report.skipped and isinstance(report.longrepr, list):
-        report.longrepr = tuple(report.longrepr)  # JSON has no tuples.
-    return report
 
 
-def _is_skipped_only_inside(item: pytest.Item, skipped: pytest.TestReport, inner: dict[str, Any]) -> bool:
-    """Returns whether the inner pytest has skipped a test that this one would run."""
-    if inner["has_skip_decorator"]:
-        return not _has_skip_decorator(item)
+def _raise_like(report: Any) -> None:
+    failure = report.labrys_failure or {"error": "Failed", "message": report.longreprtext}
+    raise type(failure["error"], (Exception,), {})(failure["message"])
+
+
+def _is_of_subtest(report: pytest.TestReport) -> bool:
+    return type(report) is not pytest.TestReport
+
+
+def _log_subtests(item: pytest.Item) -> None:
+    with _uncaptured(item.config):
+        for report in filter(_is_of_subtest, item.stash[_REPORTS]):
+            item.ihook.pytest_runtest_logreport(report=report)
+
+
+def _set_up(item: pytest.Item, own_set_up: Callable[[], None]) -> None:
+    """Runs a test in Labrys, unless it has run with its group."""
+    is_repeated = _REPORTS in item.stash
+    item.stash[_REPORTS] = []
+    try:
+        if _ATTEMPT not in item.stash:
+            _run(item, is_alone=is_repeated)
+    except Error as error:
+        item.stash[_ATTEMPT] = _Attempt(False, str(error), "", [])
+    attempt = item.stash[_ATTEMPT]
+    del item.stash[_ATTEMPT]
+    reports = _restored(item, attempt.notes)
+    for reason in (note["exit_reason"] for note in attempt.notes if "exit_reason" in note):
+        if not any(report.failed for report in reports):
+            pytest.exit(reason)
+        item.session.shouldstop = reason
+    if attempt.passed and any(report.skipped for report in reports):
+        _refuse_skip_only_inside(item, own_set_up, reports, attempt.notes)
+    item.stash[_REPORTS] = _with_findings(item, reports, attempt)
+
+
+def _restored(item: pytest.Item, notes: list[dict[str, Any]]) -> list[Any]:
+    """Returns the reports of the inner pytest as those of `item`."""
+    reports: list[Any] = []
+    for note in notes:
+        if "sections" in note:
+            reports[-1].sections = list(map(tuple, note["sections"]))
+        elif "report" in note:
+            report = item.config.hook.pytest_report_from_serializable(config=item.config, data=note["report"])
+            vars(report).update(nodeid=item.nodeid, location=item.location, labrys_failure=note["failure"])
+            # JSON has no tuples.
+            report.user_properties = list(map(tuple, report.user_properties))
+            if report.skipped and isinstance(report.longrepr, list):
+                report.longrepr = tuple(report.longrepr)
+            reports.append(report)
+    return reports
+
+
+def _with_findings(item: pytest.Item, reports: list[Any], attempt: _Attempt) -> list[Any]:
+    """Adds what Labrys has found to the reports of a test."""
+    steps = {report.when: report for report in reports if not _is_of_subtest(report)}
+    if "call" not in steps and all(report.passed for report in steps.values()):
+        message = attempt.message or "labrys: the test has not run to its end on the cluster"
+        text = "\n".join(filter(None, [message, attempt.output]))
+        keywords = dict.fromkeys(item.keywords, 1)
+        return [*reports, pytest.TestReport(item.nodeid, item.location, keywords, "failed", text, "call", labrys_failure=None)]
+    if attempt.passed:
+        return reports
+    failed = next((report for report in reports if report.failed), None)
+    # A teardown that hangs has printed its stack.
+    message = attempt.message if "teardown" in steps else f"{attempt.output}{attempt.message}"
+    if failed is None:
+        # The test itself has passed or was expected to fail, but Labrys has found something else.
+        failed = steps.get("call", reports[0])
+        vars(failed).pop("wasxfail", None)
+        vars(failed).update(outcome="failed", longrepr=message)
+    elif hasattr(failed.longrepr, "addsection"):
+        failed.longrepr.addsection("labrys", message)
+    else:
+        failed.longrepr = f"{failed.longrepr}\n{message}"
+    return reports
+
+
+def _refuse_skip_only_inside(item: Any, own_set_up: Callable[[], None], reports: list[Any], notes: list[dict[str, Any]]) -> None:
+    """Fails a test that the inner pytest has skipped, and that this one would run."""
+    skipped, note = next(pair for pair in zip(reports, (note for note in notes if "report" in note)) if pair[0].skipped)
     needing_cluster = _fixtures_needing_cluster(item)
-    # Code that has the cluster cannot run here, and may have its reasons from there.
-    if skipped.when != "setup" or inner["skipping_fixture"] in needing_cluster:
-        return False
-    return not _is_skipped_here(item, needing_cluster)
-
-
-def _has_skip_decorator(item: pytest.Item) -> bool:
-    """Returns whether a decorator of `unittest` skips the test. Those leave no mark."""
-    return any(getattr(getattr(item, owner, None), "__unittest_skip__", False) for owner in ("obj", "cls"))
+    if note["has_skip_decorator"]:
+        if has_skip_decorator(item):
+            return
+    elif skipped.when != "setup" or note["skipping_fixture"] in needing_cluster:
+        return  # Code that has the cluster cannot run here, and may have its reasons from there.
+    else:
+        names = item.fixturenames
+        item.fixturenames = [name for name in names if name not in needing_cluster]
+        try:
+            own_set_up()  # It skips the test, if the other fixtures do so here too.
+        finally:
+            item.fixturenames = names
+    reason = skipped.longrepr[2] if isinstance(skipped.longrepr, tuple) else skipped.longrepr
+    advice = "If that depends on a variable, name it in the description's `pass-environment`"
+    pytest.fail(f"labrys: the test has not run, because it is skipped only on the cluster ({reason}). {advice}", pytrace=False)
 
 
 def _fixtures_needing_cluster(item: Any) -> set[str]:
@@ -254,73 +215,137 @@ def _fixtures_needing_cluster(item: Any) -> set[str]:
         needing |= found
 
 
-def _is_skipped_here(item: Any, left_out: set[str]) -> bool:
-    """Returns whether a hook, or a fixture that is not left out, skips the test in this pytest too."""
-    from _pytest.runner import call_and_report
-
-    names = item.fixturenames
-    item.fixturenames = [name for name in names if name not in left_out]
-    try:
-        return call_and_report(item, "setup", log=False).skipped
-    finally:
-        item.fixturenames = names
-
-
-def _with_findings(reports: list[Any], result: dict[str, Any]) -> list[pytest.TestReport]:
-    """Adds what Labrys has found to the reports of a test."""
-    if result["passed"]:
-        return reports
-    failed = next((report for report in reports if report.failed), None)
-    if failed is None:
-        # The test itself has passed or was expected to fail, but Labrys has found something else.
-        failed = next((report for report in reports if report.when == "call"), reports[0])
-        vars(failed).pop("wasxfail", None)
-        failed.outcome, failed.longrepr = "failed", result["message"]
-    elif hasattr(failed.longrepr, "addsection"):
-        failed.longrepr.addsection("labrys", result["message"])
-    else:
-        failed.longrepr = f"{failed.longrepr}\n{result['message']}"
-    return reports
-
-
-def _run(item: pytest.Item) -> dict[str, Any]:
-    config = item.config
+def _cluster_of(item: pytest.Item) -> tuple[Any, dict[str, Any]]:
+    """Returns the node whose tests may share a cluster with `item`, and the options of that cluster."""
     options: dict[str, Any] = {}
     for mark in reversed(list(item.iter_markers("labrys"))):
         options.update(zip(["system"], mark.args), **mark.kwargs)
-    is_debugged = config.getoption("usepdb", False) or config.getoption("trace", False)
-    has_terminal = not hasattr(config, "workerinput") and sys.__stdin__ is not None
+    scope = options.pop("scope", "function")
+    if scope not in _SCOPES:
+        raise Error(f"labrys: `{scope}` is no scope. Use one of: {', '.join(_SCOPES)}")
+    return item.getparent(_SCOPES[scope]) or item, options
 
-    def test_from(directory: os.PathLike[str]) -> str:
-        return "::".join([os.path.relpath(item.path, directory), *item.nodeid.split("::", 1)[1:]])
 
+def _is_waiting(item: pytest.Item, shared: tuple[Any, dict[str, Any]]) -> bool:
+    """Returns whether a test has yet to run on the `shared` cluster."""
+    if not _runs_in_labrys(item) or _REPORTS in item.stash or _ATTEMPT in item.stash:
+        return False
+    try:
+        return _cluster_of(item) == shared and not evaluate_skip_marks(item)
+    except (Error, pytest.fail.Exception):  # Its own set-up says so.
+        return False
+
+
+def _run(first: pytest.Item, is_alone: bool) -> None:
+    """Runs a test, and the later ones that share its cluster. Gives each its attempt."""
+    config = first.config
+    scope, options = _cluster_of(first)
+    items = [first]
+    if scope is not first and not is_alone:
+        later = first.session.items[first.session.items.index(first) + 1 :]
+        items += [item for item in later if _is_waiting(item, (scope, options))]
+    result = _call_labrys(config, _request(scope, items, options))
+    members = {member["name"]: member for member in result["tests"]}
+    notes: dict[str, list[dict[str, Any]]] = {}
+    for line in result["notes"].splitlines():
+        with contextlib.suppress(json.JSONDecodeError):  # Its process was killed meanwhile.
+            note = json.loads(line)
+            if "coverage" in note:
+                pytest_coverage.add(note["coverage"], config.invocation_params.dir)
+            else:
+                notes.setdefault(note["test"], []).append(note)
+    for item in items:
+        name = address(item, config.rootpath)
+        # If the inner pytest has stopped early, the next test that is left out begins a new group.
+        if name in members or item is first or not members:
+            own = members.get(name, result)
+            item.stash[_ATTEMPT] = _Attempt(own["passed"], own["message"], result["output"], notes.get(name, []))
+
+
+def _request(scope: Any, items: list[pytest.Item], options: dict[str, Any]) -> dict[str, Any]:
+    config = items[0].config
+    is_shared = scope is not items[0]
+    directory = config.invocation_params.dir
+    plan = {
+        "is_shared": is_shared,
+        "directory": os.path.relpath(directory, config.rootpath),
+        "configuration": config.inipath and os.path.relpath(config.inipath, config.rootpath),
+        "coverage": pytest_coverage.settings(),
+    }
+    tests = [address(item, config.rootpath) for item in items]
+    repeated = [address(node, directory) for node in ([scope] if is_shared and _is_whole(scope, items) else items)]
+    return {
+        "protocol": PROTOCOL,
+        "name": scope.nodeid or "session",
+        "command": [sys.executable, "-m", "labrys.pytest_inner", json.dumps(plan), *tests, "--", *_inner_options(config, is_shared)],
+        "repeat": ["pytest", *repeated, *passed_on(config, config.invocation_params.args)],
+        "options": options,
+        "is_live": not hasattr(config, "workerinput") and sys.__stdin__ is not None,
+        "is_debugged": bool(config.getoption("usepdb", False) or config.getoption("trace", False)),
+    }
+
+
+def _is_whole(scope: pytest.Collector, items: list[pytest.Item]) -> bool:
+    """Returns whether `items` are all the tests of a file or a class, so that its name selects them."""
+
+    def names(node: Any) -> list[str]:
+        return [node.nodeid] if isinstance(node, pytest.Item) else [name for child in node.collect() for name in names(child)]
+
+    return not isinstance(scope, pytest.Session) and names(scope) == [item.nodeid for item in items]
+
+
+def _is_simulated(config: pytest.Config) -> bool:
+    return bool(config.option.labrys_sim) or os.environ.get("LABRYS_SIM", "") not in ("", "0")
+
+
+def _inner_options(config: pytest.Config, is_shared: bool) -> list[str]:
+    given = [*config.getini("addopts"), *shlex.split(os.environ.get("PYTEST_ADDOPTS", "")), *config.invocation_params.args]
+    options = passed_on(config, given)
+    # The simulator gets few variables.
+    plugins = [__name__, *filter(None, os.environ.get("PYTEST_PLUGINS", "").split(","))]
+    options += [word for plugin in dict.fromkeys(plugins) for word in ("-p", plugin)]
+    overrides = ["addopts=", "log_file=", "cache_dir=/dev/shm/pytest-cache", "console_output_style=classic"]
+    if _is_simulated(config):
+        options.append("--capture=fd")  # Neither `-s` nor `-v` may change the course of the run.
+        overrides.append("verbosity_assertions=0")
+    else:
+        options.append(f"--capture={config.option.capture}")
+        overrides.append(f"verbosity_assertions={config.option.verbose}")
+    if is_shared and config.option.maxfail:
+        options.append(f"--maxfail={config.option.maxfail}")
+    return [*options, *(word for override in overrides for word in ("-o", override)), "-qq", "--no-header", "--no-summary"]
+
+
+@contextlib.contextmanager
+def _uncaptured(config: pytest.Config) -> Iterator[None]:
+    capture = config.pluginmanager.get_plugin("capturemanager")
+    if capture is None:
+        yield
+        return
+    capture.suspend_global_capture(in_=True)
+    try:
+        yield
+    finally:
+        capture.resume_global_capture()
+
+
+def _call_labrys(config: pytest.Config, request: dict[str, Any]) -> dict[str, Any]:
     switches = {"LABRYS_SIM": "1" if config.option.labrys_sim else None}
     switches.update(LABRYS_SEEDS=config.option.labrys_seeds, LABRYS_SEED=config.option.labrys_seed)
     environment = {**os.environ, **{name: value for name, value in switches.items() if value is not None}}
     environment["LABRYS_TEST_RUN"] = this_run()  # The recorders inside cannot see this process.
-    # `-s` must not change the course of a simulated test.
-    capture_method = config.option.capture if environment.get("LABRYS_SIM", "") in ("", "0") else "fd"
-    expressions = {"-k": config.option.keyword, "-m": config.option.markexpr}
-    selection = [word for flag, expression in expressions.items() if expression for word in (flag, expression)]
-    request = {
-        "protocol": PROTOCOL,
-        "name": item.nodeid,
-        "command": _inner_command(config, test_from(config.rootpath), capture_method),
-        "repeat": ["pytest", test_from(config.invocation_params.dir), *selection],
-        "options": options,
-        "is_live": has_terminal,
-        "is_debugged": bool(is_debugged),
-    }
+    environment.pop("PYTEST_CURRENT_TEST", None)
     if hasattr(config, "cache"):
         config.cache.mkdir("labrys")  # The simulator must see the same files in the first session as in later ones.
-    capture = config.pluginmanager.get_plugin("capturemanager")
+    try:
+        text = json.dumps(request, default=os.fspath)
+    except TypeError as error:
+        raise Error(f"labrys: an option of the mark has the wrong type: {error}") from None
+    command = [_program(), "own-test", *(text[start : start + _ARGUMENT_CHARS] for start in range(0, len(text), _ARGUMENT_CHARS))]
     with contextlib.ExitStack() as stack:
-        if capture is not None and has_terminal:
-            capture.suspend_global_capture(in_=True)
-            stack.callback(capture.suspend_global_capture)
-            stack.callback(capture.resume_global_capture)
-        command = [_program(), "own-test", json.dumps(request, default=os.fspath)]
-        stdin = None if is_debugged or os.isatty(0) else subprocess.DEVNULL
+        if request["is_live"]:
+            stack.enter_context(_uncaptured(config))
+        stdin = None if request["is_debugged"] or os.isatty(0) else subprocess.DEVNULL
         process = stack.enter_context(subprocess.Popen(command, cwd=config.rootpath, env=environment, stdin=stdin, stdout=subprocess.PIPE))
         try:
             printed, _ = process.communicate()
@@ -332,22 +357,3 @@ def _run(item: pytest.Item) -> dict[str, Any]:
         raise Error(f"`labrys own-test` has ended without a result (exit code {process.returncode}). Update labrys")
     result: dict[str, Any] = json.loads(printed)
     return result
-
-
-def _inner_command(config: pytest.Config, test: str, capture: str) -> list[str]:
-    command = [sys.executable, "-m", "pytest", test, "-p", __name__, "--rootdir=.", "--no-header", "--no-summary"]
-    command += ["-o", "cache_dir=/dev/shm/pytest-cache", "-o", "console_output_style=classic", f"--capture={capture}"]
-    if hasattr(config.option, "no_cov"):  # One test would miss the threshold of pytest-cov.
-        command.append("--no-cov")
-    command += [word for override in config.option.override_ini or [] for word in ("-o", override)]
-    directory = os.path.relpath(config.invocation_params.dir, config.rootpath)
-    if not directory.startswith(os.pardir):  # The simulator has only the files below the root.
-        command.append(f"--labrys-directory={directory}")
-    if config.inipath:
-        command += ["-c", os.path.relpath(config.inipath, config.rootpath)]
-    command += [word for plugin in config.option.plugins if plugin != __name__ for word in ("-p", plugin)]
-    defaults = vars(_parsers[-1].parse_known_args([]))
-    given = vars(config.option).items()
-    changed = {name: value for name, value in sorted(given) if name not in _OUTER_OPTIONS and value != defaults.get(name, value)}
-    # Protocol 0 keeps text as text, so that Labrys can find and mask the secrets in it.
-    return command + (["--labrys-options=" + pickle.dumps(changed, 0).decode("latin-1")] if changed else [])

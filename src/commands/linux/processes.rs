@@ -32,7 +32,11 @@ pub enum Command {
     RunProcess,
     /// Run one test of yours; started by the libraries for pytest, Go and Rust
     #[command(hide = true)]
-    OwnTest { request: String },
+    OwnTest {
+        /// The request, in as many pieces as the limit on the size of an argument needs
+        #[arg(required = true, allow_hyphen_values = true)]
+        request: Vec<String>,
+    },
     /// Try a description; started by `labrys system check`
     #[command(name = system_check::COMMAND, hide = true)]
     SystemCheckProcess,
@@ -65,7 +69,7 @@ pub fn run(command: Command) -> Outcome {
         Command::Agent(arguments) => agent::run(&arguments)?,
         Command::NemesisProcess { setup } => serve_nemesis(&setup, programs(Vec::new()))?,
         Command::RunProcess => runner::serve(labrys_suites::find)?,
-        Command::OwnTest { request } => return super::own_test::run(&request),
+        Command::OwnTest { request } => return super::own_test::run(&request.concat()),
         Command::SystemCheckProcess => system_check::serve()?,
         Command::SupervisorProcess => runner::serve_supervisor()?,
         Command::SupervisedRun => runner::serve_supervised(labrys_suites::find)?,

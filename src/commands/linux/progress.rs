@@ -65,6 +65,7 @@ pub fn of_run<T>(run: impl FnOnce(Listener<'_>) -> T) -> T {
         | Message::Note(_)
         | Message::Violation(_)
         | Message::Warning(_)
+        | Message::Tests(_)
         | Message::Step(..) => bar.suspend(|| tell(message)),
     });
     lock(&SHOWN).take();
@@ -186,6 +187,8 @@ pub fn tell(message: Message) {
             eprintln!("{line}")
         }
         Message::Warning(warning) => warning!("{warning}"),
+        // The verdict has their failures.
+        Message::Tests(_) => {}
         Message::Step(what, StepStatus::Works(text)) => println!("ok       {what}: {text}"),
         Message::Step(what, StepStatus::Limited(text)) => println!("limited  {what}: {text}"),
         Message::Step(what, StepStatus::Fails(text)) => println!("FAILED   {what}: {text}"),

@@ -33,7 +33,7 @@ fn pytest_reports_what_has_happened_inside() {
         ("clients", true, &["1 passed"]),
         ("marked", false, ran),
         ("deselected", false, ran),
-        ("slow -m slow", false, &["AssertionError: <ran>", "::test_slow -m slow"]),
+        ("slow -m slow", false, &["AssertionError: <ran>", "::test_slow --rootdir=. -m slow"]),
         ("skipped -rs", true, &["<not today>", "1 skipped"]),
         ("skipped_inside", false, &["the test has not run", "<no variable>"]),
         ("skipped_after_cluster", false, &["the test has not run", "<no variable>"]),

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use super::project::{Language, Project};
+use super::project::{CONSOLE_LAUNCHER, Language, Project};
 use crate::common::*;
 
 const GO_MODULE: &str = "github.com/labrys-rs/labrys/sdk/go";
@@ -126,4 +126,15 @@ fn a_published_bug_is_a_regression_test_in_rust() {
     run(root(), "system install etcd@3.5.1").expect_code(0);
     let failure = "failed: an acknowledged write is lost";
     expect_regression(Language::Rust, "cargo test", ["with_the_bug", "control"], failure);
+}
+
+#[test]
+#[ignore = "slow: starts ZooKeeper twice"]
+fn a_published_bug_is_a_regression_test_in_java() {
+    run(root(), "system install zookeeper").expect_code(0);
+    let runner = format!(
+        r#"cp -r ../classes . && javac -d classes ZooKeeperLogTest.java
+        only() {{ java {CONSOLE_LAUNCHER} -m "ZooKeeperLogTest#$1(labrys.junit.Cluster)"; }}; only"#
+    );
+    expect_regression(Language::Java, &runner, ["withTheBug", "control"], "EOFException");
 }

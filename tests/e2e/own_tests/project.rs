@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use regex::Regex;
 use tempfile::TempDir;
 
 use crate::common::*;
@@ -12,11 +13,32 @@ use crate::common::*;
 /// Tells a test of this program to be the user's test. The simulator passes on `LABRYS_…`.
 pub const SCENARIO_VARIABLE: &str = "LABRYS_TEST_SCENARIO";
 
+/// Debian's JUnit with its console launcher, and ZooKeeper's client.
+const JARS: [&str; 14] = [
+    "apiguardian-api",
+    "junit-jupiter-api",
+    "junit-jupiter-engine",
+    "junit-jupiter-params",
+    "junit-platform-commons",
+    "junit-platform-console",
+    "junit-platform-engine",
+    "junit-platform-launcher",
+    "junit-platform-reporting",
+    "opentest4j",
+    "picocli",
+    "univocity-parsers",
+    "zookeeper",
+    "zookeeper-jute",
+];
+
+pub const CONSOLE_LAUNCHER: &str = "org.junit.platform.console.ConsoleLauncher";
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Language {
     Python,
     Go,
     Rust,
+    Java,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -31,6 +53,21 @@ impl Language {
         match self {
             Language::Python | Language::Rust => "1 passed",
             Language::Go => "--- PASS: Test",
+            Language::Java => " 1 tests successful",
+        }
+    }
+
+    /// Returns how many tests of a group have passed, and how many have failed.
+    pub fn counts(self, printed: &str) -> (usize, usize) {
+        let count = |pattern: &str| {
+            let last = Regex::new(pattern).unwrap().captures_iter(printed).last();
+            last.map_or(0, |found| found[1].parse().unwrap())
+        };
+        let lines = |text: &str| printed.matches(text).count();
+        match self {
+            Language::Python | Language::Rust => (count(r"(\d+) passed"), count(r"(\d+) failed")),
+            Language::Go => (lines("--- PASS: TestShared/"), lines("--- FAIL: TestShared/")),
+            Language::Java => (count(r"(\d+) tests successful"), count(r"(\d+) tests failed")),
         }
     }
 
@@ -39,6 +76,7 @@ impl Language {
         let (file, source) = match self {
             Language::Python => ("test_scenarios.py", include_str!("project/test_scenarios.py")),
             Language::Go => ("scenarios_test.go", include_str!("project/scenarios_test.go")),
+            Language::Java => ("Scenarios.java", include_str!("project/java/Scenarios.java")),
             Language::Rust => ("scenarios.rs", include_str!("scenarios.rs")),
         };
         format!("{file}:{}", source.lines().position(|line| line.contains(text)).unwrap() + 1)
@@ -61,7 +99,15 @@ impl Project {
         let module = directory.path().join("go.mod");
         let text = fs::read_to_string(&module).unwrap();
         fs::write(module, text.replace("../../../..", root().to_str().unwrap())).unwrap();
-        Project { directory, cache: tempfile::tempdir().unwrap(), language, testbed: Testbed::Real }
+        let cache = tempfile::tempdir().unwrap();
+        let project = Project { directory, cache, language, testbed: Testbed::Real };
+        if language == Language::Java {
+            let build = r#"javac -d classes -sourcepath "$0/java:$0/junit" java/*.java &&
+                cp -r "$0/junit/META-INF" classes"#;
+            finish(project.command("sh").args(["-c", build]).arg(root().join("sdk")))
+                .expect_code(0);
+        }
+        project
     }
 
     pub fn path(&self) -> &Path {
@@ -78,7 +124,9 @@ impl Project {
         let mut command = Command::new(program);
         command.current_dir(self.path()).stdin(Stdio::null()).env("PATH", path_with_labrys());
         command.env("LABRYS_SIM", if self.testbed == Testbed::Simulated { "1" } else { "0" });
-        command.env_remove("GITHUB_ACTIONS");
+        command.env_remove("GITHUB_ACTIONS").env_remove("CARGO_MANIFEST_DIR");
+        let jars = JARS.map(|jar| format!("/usr/share/java/{jar}.jar"));
+        command.env("CLASSPATH", format!("classes:{}", jars.join(":")));
         if self.language == Language::Go {
             // The copies of the test binaries would pile up in the user's cache. Go keeps its own.
             let of_go = finish(Command::new("go").args(["env", "GOCACHE"])).stdout;
@@ -107,8 +155,55 @@ impl Project {
                 command.args(["--exact", "--include-ignored"]).args(std::thread::current().name());
                 command.env(SCENARIO_VARIABLE, scenario).env_remove("RUST_TEST_NOCAPTURE");
             }
+            Language::Java => {
+                command = self.command("java");
+                let only = format!("Scenarios#{scenario}(labrys.junit.Cluster)");
+                command.args([CONSOLE_LAUNCHER, "--disable-ansi-colors", "-m", &only]);
+            }
         }
         command
+    }
+
+    /// Returns the command that runs scenarios, whose names are in `members`, on one cluster.
+    pub fn group_runner(&self, members: &str) -> Command {
+        let mut command;
+        match self.language {
+            Language::Python => {
+                command = self.with_python_library("pytest-3");
+                let tests =
+                    members.split(' ').map(|name| format!("test_scenarios.py::test_{name}"));
+                command.args(tests).env("LABRYS_SCOPE", "module");
+            }
+            Language::Go => command = self.runner("shared"),
+            Language::Rust => command = self.crate_with(members),
+            Language::Java => {
+                command = self.command("java");
+                command.args([CONSOLE_LAUNCHER, "-c", "Shared"]);
+            }
+        }
+        command.env("LABRYS_MEMBERS", members);
+        command
+    }
+
+    /// Writes a crate that has a test for each of `members`, and returns the command that runs it.
+    fn crate_with(&self, members: &str) -> Command {
+        let manifest = format!(
+            "[package]\nname = 'group'\nedition = '2024'\n[lib]\npath = 'lib.rs'\ndoctest = false\n\
+             [dependencies]\nlabrys-linearizability = {{ path = {:?}, features = ['cluster'] }}\n",
+            root().join("sdk/rust")
+        );
+        let mut source = "#![cfg(test)]\n#![allow(dead_code)]\nmod scenarios;\n".to_owned();
+        // libtest sorts the tests by their names.
+        for (number, name) in members.split(' ').enumerate() {
+            source += &format!("#[test]\nfn t{number}_{name}() {{ scenarios::run({name:?}) }}\n");
+        }
+        fs::write(self.path().join("Cargo.toml"), manifest).unwrap();
+        fs::write(self.path().join("lib.rs"), source).unwrap();
+        fs::write(self.path().join("scenarios.rs"), include_str!("scenarios.rs")).unwrap();
+        let mut cargo = self.command("cargo");
+        cargo.env("CARGO_TARGET_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/own-tests"));
+        cargo.args(["test", "--quiet"]);
+        cargo
     }
 
     /// Returns the command for the shell's line with which a failure says to repeat it.

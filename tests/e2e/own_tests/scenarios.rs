@@ -1,10 +1,13 @@
-//! The scenarios of `../own_tests.rs`. `project/` has the same in Python and Go.
+//! The scenarios of `../own_tests.rs`. `project/` has the same in Python, Go and Java.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
+use std::sync::LazyLock;
 use std::time::Duration;
 
-use labrys_linearizability::cluster::{self, Changes, Cluster, Error, Node, State, Test};
+use labrys_linearizability::cluster::{
+    self, Changes, Cluster, Error, Failure, FaultKind, Link, Node, Shared, State, Test,
+};
 
 pub fn run(scenario: &str) {
     match scenario {
@@ -21,6 +24,11 @@ pub fn run(scenario: &str) {
         "crash" => crash(),
         "missing_server" => cluster::test("./missing").run(|_| Ok(())),
         "endless" => endless(),
+        "hanging" => kv().set("time-limit", "10s").run(|_| sleep_for_ever()),
+        "formed" => formed(),
+        "first" => first(),
+        "same_cluster" => same_cluster(),
+        "new_cluster" => new_cluster(),
         _ => panic!("no scenario is called {scenario}"),
     }
 }
@@ -46,8 +54,31 @@ fn store() -> Test {
     cluster::test("labrys-store").nodes(3)
 }
 
+/// The cluster of the scenarios in `LABRYS_MEMBERS`, if that is set.
+static SHARED: LazyLock<Option<Shared>> = LazyLock::new(|| {
+    let test = if std::env::var("LABRYS_MEMBERS").ok()?.starts_with("deposed_leader") {
+        store().set("workload", "register").set("needs", "power-cut")
+    } else {
+        kv().set("spare-nodes", 1)
+    };
+    Some(test.shared())
+});
+
+trait RunOrShare {
+    fn run_or_share(self, body: impl FnOnce(&Cluster) -> Result<(), Failure>);
+}
+
+impl RunOrShare for Test {
+    fn run_or_share(self, body: impl FnOnce(&Cluster) -> Result<(), Failure>) {
+        match &*SHARED {
+            Some(shared) => shared.run(body),
+            None => self.run(body),
+        }
+    }
+}
+
 fn deposed_leader() {
-    store().run(|cluster| {
+    store().run_or_share(|cluster| {
         let old = cluster.wait_for_leader()?;
         ctl(cluster, &old, &["put", "k", "first"])?;
         let partition = cluster.isolate(&old)?;
@@ -63,7 +94,7 @@ fn deposed_leader() {
 }
 
 fn restart() {
-    kv().run(|cluster| {
+    kv().run_or_share(|cluster| {
         let node = &cluster.nodes()?[0];
         ask(node, "SET k v");
         cluster.stop(node)?;
@@ -82,7 +113,7 @@ fn restart() {
 }
 
 fn other_faults() {
-    kv().run(|cluster| {
+    kv().run_or_share(|cluster| {
         let one = &cluster.node("n1")?;
         let two = &cluster.node("n2")?;
         ask(one, "SET k v");
@@ -94,6 +125,8 @@ fn other_faults() {
         let reply = cluster.within(Duration::from_millis(300)).run_on(one, &ping);
         assert!(matches!(reply, Err(Error::Failed(_) | Error::Timeout(_))), "{reply:?}");
         cut.end()?;
+        let delay = FaultKind::Network(Link { delay_ms: 5, ..Link::default() });
+        cluster.begin(delay.on(one))?;
         assert_eq!(cluster.run_on(one, &ping)?, "PONG\n");
         cluster.kill(one)?.end()?;
         assert_eq!(ask(one, "GET k"), "v");
@@ -106,7 +139,7 @@ fn other_faults() {
 }
 
 fn power_cut() {
-    store().set("workload", "register").set("needs", "power-cut").run(|cluster| {
+    store().set("workload", "register").set("needs", "power-cut").run_or_share(|cluster| {
         cluster.wait_for("20 operations succeeded")?;
         cluster.power_cut(cluster.nodes()?)?.end()?;
         Ok(cluster.wait_for("20 operations succeeded")?)
@@ -115,7 +148,7 @@ fn power_cut() {
 
 fn random_faults() {
     let test = store().set("workload", "register").set("nemesis", "kill");
-    test.set("nemesis-interval", "500ms").run(|cluster| {
+    test.set("nemesis-interval", "500ms").run_or_share(|cluster| {
         let nodes = cluster.nodes()?;
         let is_down = |node: &&Node| cluster.status(node).unwrap().state == State::Down;
         cluster.wait_until(|| nodes.iter().find(is_down).ok_or("no node is down"))?;
@@ -124,7 +157,7 @@ fn random_faults() {
 }
 
 fn spare() {
-    kv().set("spare-nodes", 1).run(|cluster| {
+    kv().set("spare-nodes", 1).run_or_share(|cluster| {
         let first = &cluster.nodes()?[0];
         let spares = cluster.spares()?;
         ask(first, "CONFIG SET repl-diskless-sync-delay 0");
@@ -141,7 +174,7 @@ fn spare() {
 }
 
 fn write_and_read(writer: &str, reader: &str) {
-    kv().run(|cluster| {
+    kv().run_or_share(|cluster| {
         for name in [reader, writer] {
             let value = format!("at-{name}");
             let write = cluster.operation("write", "k", &value);
@@ -155,14 +188,14 @@ fn write_and_read(writer: &str, reader: &str) {
 }
 
 fn failing_assertion() {
-    kv().run(|cluster| {
+    kv().run_or_share(|cluster| {
         assert_eq!(ask(&cluster.node("n1")?, "GET k"), "v", "k is lost with <{}>", cluster.seed());
         Ok(())
     });
 }
 
 fn timeout() {
-    kv().run(|cluster| {
+    kv().run_or_share(|cluster| {
         let cluster = cluster.within(Duration::from_millis(200));
         cluster.wait_for_log(&cluster.node("n1")?, "never logged", 0)?; // The timeout's line.
         Ok(())
@@ -170,18 +203,62 @@ fn timeout() {
 }
 
 fn crash() {
-    kv().run(|cluster| {
+    kv().run_or_share(|cluster| {
         ask(&cluster.node("n2")?, "SHUTDOWN");
         Ok(cluster.wait_for_exit(&cluster.node("n2")?)?)
     });
 }
 
 fn endless() {
-    kv().run(|cluster| {
+    kv().run_or_share(|cluster| {
         cluster.pause(&cluster.node("n2")?)?;
         let node = cluster.node("n1")?;
         let command = ["sh", "-c", "while :; do redis-cli -h $0 PING; done", &node.host];
         cluster.within(Duration::from_secs(3_600)).run_on(&node, &command)?;
+        Ok(())
+    });
+}
+
+#[inline(never)]
+fn sleep_for_ever() -> Result<(), Failure> {
+    loop {
+        std::thread::park();
+    }
+}
+
+fn formed() {
+    let test = cluster::test("./formed").nodes(2).run_async(async |cluster| {
+        cluster.wipe(cluster.nodes()?)?;
+        cluster.form_cluster()?;
+        assert_eq!(std::future::ready(ask(&cluster.node("n1")?, "GET formed")).await, "yes");
+        Ok(())
+    });
+    let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+    assert!(std::pin::pin!(test).poll(&mut context).is_ready());
+}
+
+fn first() {
+    kv().run_or_share(|cluster| {
+        ask(&cluster.node("n1")?, "SET mark first");
+        cluster.kill(&cluster.node("n2")?)?;
+        Ok(())
+    });
+}
+
+fn same_cluster() {
+    kv().run_or_share(|cluster| {
+        assert_eq!(ask(&cluster.node("n2")?, "PING"), "+PONG");
+        let read = cluster.operation("read", "mark", ());
+        let mark = ask(&cluster.node("n1")?, "GET mark");
+        read.ok(&mark);
+        assert_eq!(mark, "first");
+        Ok(())
+    });
+}
+
+fn new_cluster() {
+    kv().run_or_share(|cluster| {
+        assert_eq!(ask(&cluster.node("n1")?, "GET mark"), "$-1");
         Ok(())
     });
 }

@@ -27,7 +27,7 @@ pub use process::{Program, ProgramError};
 pub use workload::Session;
 
 /// The files of the Python package `labrys`, for client programs on machines without the wheel.
-pub const PYTHON_PACKAGE: [(&str, &str); 9] = [
+pub const PYTHON_PACKAGE: [(&str, &str); 12] = [
     ("__init__.py", include_str!("../../../sdk/python/labrys/__init__.py")),
     ("checking.py", include_str!("../../../sdk/python/labrys/checking.py")),
     ("clients.py", include_str!("../../../sdk/python/labrys/clients.py")),
@@ -35,6 +35,9 @@ pub const PYTHON_PACKAGE: [(&str, &str); 9] = [
     ("faults.py", include_str!("../../../sdk/python/labrys/faults.py")),
     ("parts.py", include_str!("../../../sdk/python/labrys/parts.py")),
     ("program.py", process::PYTHON_HOST),
+    ("pytest_arguments.py", include_str!("../../../sdk/python/labrys/pytest_arguments.py")),
+    ("pytest_coverage.py", include_str!("../../../sdk/python/labrys/pytest_coverage.py")),
+    ("pytest_inner.py", include_str!("../../../sdk/python/labrys/pytest_inner.py")),
     ("pytest_plugin.py", include_str!("../../../sdk/python/labrys/pytest_plugin.py")),
     ("recorder.py", include_str!("../../../sdk/python/labrys/recorder.py")),
 ];

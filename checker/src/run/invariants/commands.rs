@@ -106,8 +106,11 @@ impl Outcomes {
                             identity += "/after-recovery";
                         }
                         let sentence = describe(&name, &failure, phase, follows_fault);
-                        let mut what =
-                            format!("{}. See {log_file}", sentence.trim_end_matches('.'));
+                        let mut what = sentence.trim_end_matches('.').to_owned();
+                        // The report of a test shows its steps and its output.
+                        if phase != CommandPhase::OwnTest {
+                            what += &format!(". See {log_file}");
+                        }
                         if phase == CommandPhase::Main
                             && follows_fault
                             && failure.may_be_transient()

@@ -61,6 +61,9 @@ pub(super) fn of(request: &TestRequest, switches: &Switches) -> Result<TestOptio
         );
     }
     if request.is_debugged {
+        if switches.is_simulated {
+            bail!("the simulator has no debugger. Debug on real nodes, or use `labrys inspect`");
+        }
         given.time_limit = Some(DEBUGGING_TIME);
     }
     if switches.is_simulated {

@@ -456,6 +456,9 @@ options! {
     /// The name of the test that `command` runs, if that drives the cluster itself. It runs once,
     /// for at most `time-limit`. See docs/own-tests.md
     @skip own_test: String = String::new();
+    /// If that command has several tests that share the cluster, those that it leaves out, because
+    /// they have run on an earlier cluster
+    @skip finished_tests: Vec<String> = Vec::new();
     /// The kinds of faults that such a test begins, as far as they must be prepared: `power-cut`,
     /// `disk`, `clock`, `upgrade` or `application-failpoint`. Handovers also use the kinds here
     /// that delay messages, slow down disks or cut the power: by default, all that the system must

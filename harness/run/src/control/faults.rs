@@ -1,5 +1,7 @@
 //! The calls that begin and end faults.
 
+use std::sync::atomic::Ordering;
+
 use labrys_faults::types::{Family, Fault, Nodes, RestartData, Target};
 use labrys_host::NodeCommandName;
 use labrys_testbed::process::lock;
@@ -19,6 +21,9 @@ impl Session<'_> {
     pub(super) fn begin_optional(self, fault: &Fault) -> Result<Begun, CallError> {
         self.check(fault)?;
         let (id, resolved, _) = self.driver.begin(fault, self.scope.within)?;
+        if matches!(fault, Fault::Restart { data: RestartData::OtherVersion, .. }) {
+            self.scope.has_upgraded.store(true, Ordering::Relaxed);
+        }
         let nodes: Vec<String> = resolved.nodes().into_iter().map(str::to_owned).collect();
         // A partition is applied on both of its sides.
         let named = fault.target().map(Target::names).unwrap_or_default();

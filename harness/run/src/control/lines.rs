@@ -4,7 +4,7 @@ use std::io::{self, BufRead, Read as _, Write};
 
 use serde::Serialize;
 
-/// The longest line of a program. A test's report may have much of its output.
+/// The longest line of a program. A longer text can be sent as several notes.
 const MAX_LINE_BYTES: u64 = 16 << 20;
 
 /// How much of a malformed line a message quotes.

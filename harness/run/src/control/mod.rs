@@ -14,9 +14,11 @@ mod program;
 pub mod protocol;
 mod secrets;
 mod socket;
+mod steps;
 mod wait;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -27,8 +29,9 @@ use serde::Serialize;
 use tokio::runtime::Handle;
 
 pub(crate) use self::own_faults::OwnFaults;
-use self::protocol::{Call, CallError, Finish, Greeting, Reply, VERSION};
-pub use self::socket::ControlSocket;
+use self::protocol::{Call, CallError, Greeting, PlacedCall, Reply, VERSION};
+pub(crate) use self::socket::ViolationCheck;
+pub use self::socket::{Asked, ControlSocket, TestCall};
 use crate::faults::FaultDriver;
 use crate::interpreter::{Counters, Stop};
 use crate::under_test::{Cluster, Excuse};
@@ -89,7 +92,8 @@ struct Scope {
     /// For each node that has not yet come up with a changed start, how it started before. Until it
     /// has, its exit may be the program's mistake, and is excused.
     unproven_starts: Mutex<BTreeMap<usize, (DaemonSpec, Excuse)>>,
-    finish: Mutex<Option<Finish>>,
+    /// Whether it has switched a node to its other version.
+    has_upgraded: AtomicBool,
 }
 
 impl Scope {
@@ -112,16 +116,9 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    /// Answers a line that should be a call.
-    fn answer(self, call: serde_json::Value) -> Reply {
-        let call = serde_json::from_value(call).map_err(|error| {
-            CallError::refused(format!("not a valid call: {error}. See docs/control.md"))
-        });
-        crate::idle::end();
-        match call.and_then(|call| self.perform(call)) {
-            Ok(value) => Reply::Ok(value),
-            Err(error) => Reply::Error(error),
-        }
+    /// Answers a line of a fault's program.
+    fn answer(self, line: serde_json::Value) -> Reply {
+        parse(line).and_then(|placed| self.perform(placed.call)).into()
     }
 
     fn perform(self, call: Call) -> Result<serde_json::Value, CallError> {
@@ -129,8 +126,9 @@ impl Session<'_> {
             serde_json::json!(value)
         }
         let control = self.control;
+        crate::idle::end();
         match call {
-            Call::Hello { protocol } => self.greet(protocol).map(json),
+            Call::Hello { protocol } => self.greet(protocol, control.config.time_limit).map(json),
             Call::Nodes => self.list_nodes().map(json),
             Call::Leaders => self.leaders().map(json),
             Call::Begin { fault } if fault.optional => self.begin_optional(&fault.fault).map(json),
@@ -139,6 +137,7 @@ impl Session<'_> {
             Call::Heal => self.end_and_wait(&self.own_fault_ids()).map(json),
             Call::Start(start) => self.start(&start).map(json),
             Call::Remove { nodes } => self.remove(&nodes).map(json),
+            Call::FormCluster => self.form_cluster().map(json),
             Call::MayExit { node, allowed } => self.may_exit(&node, allowed).map(json),
             Call::Run { command, node, timeout_ms } => {
                 self.run(command, node.as_deref(), control.timeout(timeout_ms)).map(json)
@@ -147,14 +146,15 @@ impl Session<'_> {
             Call::Wait { until, timeout_ms } => {
                 self.wait(until, control.timeout(timeout_ms)).map(json)
             }
-            Call::Finish(finish) => {
-                lock(&self.scope.finish).get_or_insert_default().update(finish);
-                Ok(serde_json::Value::Null)
-            }
+            Call::Step { .. }
+            | Call::BeginTest { .. }
+            | Call::EndTest
+            | Call::Finish(_)
+            | Call::Note { .. } => Err(CallError::refused("only a test can make this call")),
         }
     }
 
-    fn greet(self, protocol: u32) -> Result<Greeting, CallError> {
+    fn greet(self, protocol: u32, time_left: Duration) -> Result<Greeting, CallError> {
         check_version(protocol).map_err(CallError::refused)?;
         let config = &self.control.config;
         Ok(Greeting {
@@ -163,8 +163,15 @@ impl Session<'_> {
             seed: config.seed.fork("own-test").0 as u32,
             timeout_ms: milliseconds(config.recovery_timeout()),
             time_limit_ms: milliseconds(config.time_limit),
+            time_left_ms: milliseconds(time_left),
         })
     }
+}
+
+fn parse(line: serde_json::Value) -> Result<PlacedCall, CallError> {
+    serde_json::from_value(line).map_err(|error| {
+        CallError::refused(format!("not a valid call: {error}. See docs/control.md"))
+    })
 }
 
 /// Checks the version of the protocol that a library speaks.

@@ -8,8 +8,8 @@ use labrys_faults::types::{Family, Fault, RestartData, Target};
 use labrys_host::{DaemonSpec, HostError, ProcessState};
 use labrys_testbed::process::lock;
 
-use super::Session;
 use super::protocol::{CallError, CallErrorKind, LogPart, Node, NodeState, Start};
+use super::{Control, Session};
 use crate::under_test::{Excuse, Excused};
 
 /// The most of a log that one call returns.
@@ -217,6 +217,21 @@ impl Session<'_> {
         self.release(names)
     }
 
+    pub(super) fn form_cluster(self) -> Result<(), CallError> {
+        let Control { cluster, runtime, .. } = self.control;
+        self.check_is_ours("form the cluster")?;
+        if cluster.system.description.form_cluster.is_empty() {
+            return Err(CallError::refused("the description has no `form-cluster`"));
+        }
+        let names = cluster.node_names();
+        let nodes = cluster.present(0..names.len());
+        self.release(&names)?;
+        nodes.iter().try_for_each(|node| cluster.start_if_down(*node))?;
+        self.await_ports(&nodes)?;
+        runtime.block_on(cluster.form(self.control.timeout(None)))?;
+        self.await_start(&nodes)
+    }
+
     /// Does `work` to a node, and records that as a brief fault.
     fn step(
         self,
@@ -256,6 +271,7 @@ impl Session<'_> {
         if words.is_empty() {
             return Err(no_program());
         }
+        super::secrets::register(&words, []).map_err(CallError::refused)?;
         let node = beside.map(|name| self.control.node(name)).transpose()?;
         if let Some(node) = node {
             self.check_is_ours("run a command beside a node")?;

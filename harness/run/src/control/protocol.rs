@@ -14,6 +14,16 @@ pub const VERSION: u32 = 1;
 /// The variable in which a test finds the path of its socket.
 pub const SOCKET_VARIABLE: &str = "LABRYS_CONTROL";
 
+/// A call, and where the program has made it.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+pub struct PlacedCall {
+    /// The place in a test's source, as `FILE:LINE`. The report shows it.
+    pub at: Option<String>,
+    /// The call.
+    #[serde(flatten)]
+    pub call: Call,
+}
+
 /// What a program asks of a run. It gets one [`Reply`], once the effect has been verified.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(tag = "call", rename_all = "kebab-case", deny_unknown_fields)]
@@ -46,6 +56,9 @@ pub enum Call {
         /// Their names.
         nodes: Vec<String>,
     },
+    /// Starts the nodes that this program keeps down, runs the description's `form-cluster`, and
+    /// waits until the cluster is ready.
+    FormCluster,
     /// Says whether an exit of a node is no crash from now on.
     MayExit {
         /// Its name.
@@ -76,8 +89,31 @@ pub enum Call {
         /// The deadline. The default is `--recovery-timeout`.
         timeout_ms: Option<u64>,
     },
-    /// Says how a test has ended. Without this call, its exit code decides.
+    /// Adds a step that has just ended to the report of a test.
+    Step {
+        /// The step in words.
+        what: String,
+        /// How long it has taken.
+        #[serde(default)]
+        took_ms: u64,
+        /// Why it has failed, if it has.
+        error: Option<String>,
+    },
+    /// Begins one of several tests that share the cluster. Returns whether to run it: not if it has
+    /// run on an earlier cluster, or if this one is broken.
+    BeginTest {
+        /// Its name, which no other has.
+        name: String,
+    },
+    /// Ends that test: heals, waits for the cluster, and checks the history.
+    EndTest,
+    /// Says how the current test has ended. Without this call, the exit code decides.
     Finish(Finish),
+    /// Appends to a text that Labrys passes to the library that has started the test.
+    Note {
+        /// The next piece of the text.
+        text: String,
+    },
 }
 
 /// How to start nodes. Without `arguments`, `command` and `environment`, they start as they last
@@ -150,7 +186,7 @@ pub enum Until {
 }
 
 /// The end of a test.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Finish {
     /// Why it has failed, if it has.
@@ -162,7 +198,7 @@ pub struct Finish {
 
 impl Finish {
     /// Takes up a `later` call, which cannot erase a failure or replace the first one.
-    pub(super) fn update(&mut self, later: Finish) {
+    pub fn update(&mut self, later: Finish) {
         if self.failure.is_none() {
             *self = later;
         } else if later.failure.is_some() {
@@ -172,13 +208,16 @@ impl Finish {
 }
 
 /// Why a test has failed.
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TestFailure {
     /// The kind of the error, such as `AssertionError`. Replays must fail with the same.
     pub error: String,
     /// What the error says.
     pub message: String,
+    /// The places in the test's source that have led to it, as `FILE:LINE`, the innermost last.
+    #[serde(default)]
+    pub stack: Vec<String>,
 }
 
 /// The answer to a [`Call`].
@@ -223,8 +262,10 @@ pub struct Greeting {
     pub seed: u32,
     /// The default deadline of a wait.
     pub timeout_ms: u64,
-    /// The time after which a test is killed, counted from its start.
+    /// The time that a test may take. It begins anew with each `begin-test` and `end-test`.
     pub time_limit_ms: u64,
+    /// How much of that is left. The test then has five more seconds to print its stack.
+    pub time_left_ms: u64,
 }
 
 /// A node of the cluster.
@@ -353,7 +394,7 @@ pub enum Response {
 #[serde(untagged)]
 #[allow(missing_docs, reason = "documented at the types")]
 pub enum ControlMessage {
-    Call(Call),
+    Call(PlacedCall),
     Reply(Reply),
     Request(Request),
     Response(Response),
@@ -372,7 +413,8 @@ impl CallError {
         CallError { kind: CallErrorKind::Failed, message: message.to_string() }
     }
 
-    pub(super) fn refused(message: impl ToString) -> CallError {
+    /// Returns the error of a call that is wrong.
+    pub fn refused(message: impl ToString) -> CallError {
         CallError { kind: CallErrorKind::Refused, message: message.to_string() }
     }
 }
@@ -380,5 +422,11 @@ impl CallError {
 impl From<anyhow::Error> for CallError {
     fn from(error: anyhow::Error) -> CallError {
         CallError::failed(format!("{error:#}"))
+    }
+}
+
+impl From<Result<serde_json::Value, CallError>> for Reply {
+    fn from(result: Result<serde_json::Value, CallError>) -> Reply {
+        result.map_or_else(Reply::Error, Reply::Ok)
     }
 }

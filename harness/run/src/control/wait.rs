@@ -99,24 +99,25 @@ impl Session<'_> {
         }
     }
 
-    /// Waits until nodes that were just started accept connections. If no fault could keep the
-    /// cluster from getting ready, waits for that too.
+    /// Waits until nodes that were just started accept connections.
+    pub(super) fn await_ports(self, nodes: &[usize]) -> Result<(), CallError> {
+        self.poll(&self.start_of(nodes), self.control.timeout(None), || self.look_at_ports(nodes))
+    }
+
+    /// Like [`Session::await_ports`]. If no fault could keep the cluster from getting ready, waits
+    /// for that too.
     pub(super) fn await_start(self, nodes: &[usize]) -> Result<(), CallError> {
         let control = self.control;
         let cluster = &control.cluster;
         if nodes.is_empty() {
             return Ok(());
         }
-        let all = cluster.node_names();
-        let names: Vec<&str> = nodes.iter().map(|node| all[*node].as_str()).collect();
-        self.poll(&format!("{} to start", names.join(", ")), control.timeout(None), || {
-            for &node in nodes {
-                self.ensure_not_exited(node)?;
-                if let Err(closed) = control.runtime.block_on(cluster.listens(node)) {
-                    return Ok(Err(closed));
-                }
+        self.poll(&self.start_of(nodes), control.timeout(None), || {
+            if let Err(closed) = self.look_at_ports(nodes)? {
+                return Ok(Err(closed));
             }
-            let states: Result<Vec<_>, _> = (0..all.len()).map(|it| self.state_of(it)).collect();
+            let all = 0..cluster.node_names().len();
+            let states: Result<Vec<_>, _> = all.map(|node| self.state_of(node)).collect();
             if self.driver.has_faults_beside(self.scope.within)
                 || states?.contains(&NodeState::Down)
             {
@@ -124,6 +125,22 @@ impl Session<'_> {
             }
             Ok(control.runtime.block_on(cluster.readiness(CHECK_TIMEOUT))?)
         })
+    }
+
+    fn start_of(self, nodes: &[usize]) -> String {
+        let all = self.control.cluster.node_names();
+        let names: Vec<&str> = nodes.iter().map(|node| all[*node].as_str()).collect();
+        format!("{} to start", names.join(", "))
+    }
+
+    fn look_at_ports(self, nodes: &[usize]) -> Seen<()> {
+        for &node in nodes {
+            self.ensure_not_exited(node)?;
+            if let Err(closed) = self.control.runtime.block_on(self.control.cluster.listens(node)) {
+                return Ok(Err(closed));
+            }
+        }
+        Ok(Ok(()))
     }
 
     /// Fails if a node is down, and neither the end of a fault nor its policy will start it.

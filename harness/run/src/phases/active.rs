@@ -24,7 +24,7 @@ use labrys_workloads::{Workload, WorkloadEntry, WorkloadOptions};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::fail_fast::{OnlineCheckerFn, await_violation};
+use super::fail_fast::{OnlineCheckerFn, await_violation, violation_check};
 use super::history_check::HistoryCheck;
 use super::hosts::HostWatch;
 use super::lasting::{LastingFaults, Writes};
@@ -294,7 +294,9 @@ impl<'a> ActiveRun<'a> {
         let Test { config, plan, stop, .. } = self.test;
         let socket = match &self.faults {
             Some(driver) if config.has_own_test() => {
-                Some(ControlSocket::open(Arc::clone(&self.control), driver.clone())?)
+                let control = Arc::clone(&self.control);
+                let check = violation_check(self.test, &self.recorder);
+                Some(ControlSocket::open(control, driver.clone(), self.recorder.clone(), check)?)
             }
             Some(_) | None => None,
         };

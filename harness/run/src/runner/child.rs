@@ -18,6 +18,7 @@ use labrys_testbed::namespaces::{self, Entered, TestNamespaces};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::suite::TestsOfRun;
 use crate::under_test::checkup::StepStatus;
 
 /// The time between two reports of progress: often enough for a counter on a terminal to look
@@ -39,6 +40,8 @@ pub enum Message {
     Warning(String),
     /// The name and the result of a step of `labrys system check`.
     Step(String, StepStatus),
+    /// How the tests that drive the cluster have ended.
+    Tests(TestsOfRun),
 }
 
 /// Receives the messages of a run.

@@ -10,9 +10,10 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use labrys_checker::Budget;
+use labrys_checker::invariants::COMMANDS_PASS;
 use labrys_checker::verdict::Verdict;
 use labrys_checker::violation::{Violation, ViolationId};
+use labrys_checker::{Budget, Checker as _};
 use labrys_config::TestConfig;
 use labrys_config::run_directory::RunDirectory;
 use labrys_import::memory::memory_budget_bytes;
@@ -80,7 +81,12 @@ impl OnlineChecker {
             Until::Recurrence(wanted) => wanted.is_alike(&violation.id),
             Until::TimeLimit => false,
         };
-        let Some(Violation { id, .. }) = Violation::all(&verdict).into_iter().find(ends_run) else {
+        let mut violations = Violation::all(&verdict);
+        if self.config.has_own_test() {
+            // The next test can still use the cluster.
+            violations.retain(|violation| violation.id.checker != COMMANDS_PASS.name());
+        }
+        let Some(Violation { id, .. }) = violations.into_iter().find(ends_run) else {
             return false;
         };
         // The run may be killed before its last check, which also reports an error here.

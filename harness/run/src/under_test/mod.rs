@@ -24,7 +24,8 @@ mod watcher;
 
 pub(crate) use cluster::{CHECK_TIMEOUT, LogScans, python_directory};
 pub use cluster::{
-    Cluster, ClusterSignals, CommandDirectory, Executed, Execution, Readiness, Replies,
+    Cluster, ClusterSignals, CommandDirectory, Executed, Execution, HISTORIES_VARIABLE,
+    MAX_HISTORY_BYTES, Readiness, Replies,
 };
 pub(crate) use processes::{Excuse, Excused, NodeExit, NodeProcess, Processes};
 pub use states::StateSignal;

@@ -160,7 +160,7 @@ impl Host for LocalHost {
         command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         self.enter_before_exec(&mut command, self.has_cpu_priority);
         let child = self.start(&mut command).map_err(failed)?;
-        let output = output_within(child, within).map_err(failed)?;
+        let output = output_within(child, &labrys_host::countdown(within)).map_err(failed)?;
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
@@ -176,9 +176,13 @@ impl Host for LocalHost {
         })
     }
 
-    fn execute(&self, command: &mut Command, within: Duration) -> io::Result<ExitStatus> {
+    fn execute(
+        &self,
+        command: &mut Command,
+        time_left: &dyn Fn() -> Duration,
+    ) -> io::Result<ExitStatus> {
         self.enter_before_exec(command, false);
-        Ok(output_within(self.start(command)?, within)?.status)
+        Ok(output_within(self.start(command)?, time_left)?.status)
     }
 
     fn start_daemon(&self, spec: &DaemonSpec) -> Result<ProcessIdentity, HostError> {

@@ -11,14 +11,20 @@
 //! });
 //! ```
 
+mod faults;
 mod history;
+mod inside;
+mod outside;
 mod runner;
+mod shared;
 mod verbs;
+mod watchdog;
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
+use std::panic::Location;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -28,8 +34,10 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+pub use self::faults::{Clock, Disk, FaultKind, Link, PointAction, PowerLoss, Resource};
 pub use self::history::Pending;
 pub use self::runner::{Failure, Test, test};
+pub use self::shared::Shared;
 pub use self::verbs::{Changes, Fault};
 
 const PROTOCOL: u32 = 1;
@@ -135,6 +143,12 @@ struct Greeting {
     test: String,
     seed: u64,
     timeout_ms: u64,
+    time_limit_ms: u64,
+    time_left_ms: u64,
+}
+
+fn place(location: &Location<'_>) -> String {
+    format!("{}:{}", location.file(), location.line())
 }
 
 fn exchange<T: DeserializeOwned>(socket: &Path, call: Value) -> Result<T> {
@@ -165,7 +179,9 @@ impl Cluster {
         Ok(Cluster { socket, greeting, all: all.into(), history: Arc::default() })
     }
 
-    fn call<T: DeserializeOwned>(&self, call: Value) -> Result<T> {
+    #[track_caller]
+    fn call<T: DeserializeOwned>(&self, mut call: Value) -> Result<T> {
+        call["at"] = json!(place(Location::caller()));
         exchange(&self.socket, call)
     }
 
@@ -217,6 +233,7 @@ impl Cluster {
     }
 
     /// Returns the nodes that claim to lead now, newest term first.
+    #[track_caller]
     pub fn leaders(&self) -> Result<Vec<Node>> {
         let names: Vec<String> = self.call(json!({"call": "leaders"}))?;
         names.iter().map(|name| self.node(name)).collect()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -39,13 +40,25 @@ func expect[T comparable](t *testing.T, got, want T) {
 	}
 }
 
+// shared is the cluster of the subtest of TestShared that is running.
+var shared *labrys.Cluster
+
+func run(t *testing.T, system string, body func(c *labrys.Cluster), settings ...labrys.Setting) {
+	t.Helper()
+	if shared == nil {
+		labrys.Run(t, system, body, settings...)
+	} else {
+		body(shared)
+	}
+}
+
 func onKV(t *testing.T, body func(c *labrys.Cluster), settings ...labrys.Setting) {
 	t.Helper()
-	labrys.Run(t, "./kv", body, append(settings, labrys.Nodes(2))...)
+	run(t, "./kv", body, append(settings, labrys.Nodes(2))...)
 }
 
 func TestDeposedLeader(t *testing.T) {
-	labrys.Run(t, "labrys-store", func(c *labrys.Cluster) {
+	run(t, "labrys-store", func(c *labrys.Cluster) {
 		old := c.WaitForLeader()
 		ctl(c, old, "put", "k", "first")
 		partition := c.Isolate(old)
@@ -104,7 +117,7 @@ func TestOtherFaults(t *testing.T) {
 }
 
 func TestPowerCut(t *testing.T) {
-	labrys.Run(t, "labrys-store", func(c *labrys.Cluster) {
+	run(t, "labrys-store", func(c *labrys.Cluster) {
 		c.WaitFor("20 operations succeeded")
 		c.PowerCut(c.Nodes()...).End()
 		c.WaitFor("20 operations succeeded")
@@ -112,7 +125,7 @@ func TestPowerCut(t *testing.T) {
 }
 
 func TestRandomFaults(t *testing.T) {
-	labrys.Run(t, "labrys-store", func(c *labrys.Cluster) {
+	run(t, "labrys-store", func(c *labrys.Cluster) {
 		c.WaitUntil(func() error {
 			for _, node := range c.Nodes() {
 				if c.Status(node).State == "down" {
@@ -186,7 +199,7 @@ func TestCrash(t *testing.T) {
 }
 
 func TestMissingServer(t *testing.T) {
-	labrys.Run(t, "./missing", func(c *labrys.Cluster) {})
+	run(t, "./missing", func(c *labrys.Cluster) {})
 }
 
 func TestEndless(t *testing.T) {
@@ -195,4 +208,58 @@ func TestEndless(t *testing.T) {
 		node := c.Node("n1")
 		c.Within(time.Hour).ExecOn(node, "sh", "-c", "while :; do redis-cli -h $0 PING; done", node.Host)
 	})
+}
+
+func TestHanging(t *testing.T) {
+	onKV(t, func(c *labrys.Cluster) { sleepForEver() }, labrys.Set("time-limit", 10*time.Second))
+}
+
+func sleepForEver() { time.Sleep(time.Hour) }
+
+func TestFormed(t *testing.T) {
+	run(t, "./formed", func(c *labrys.Cluster) {
+		c.Wipe(c.Nodes()...)
+		c.FormCluster()
+		expect(t, ask(c.Node("n1"), "GET formed"), "yes")
+	}, labrys.Nodes(2))
+}
+
+var members = map[string]func(t *testing.T){
+	"first": func(t *testing.T) {
+		ask(shared.Node("n1"), "SET mark first")
+		shared.Kill(shared.Others(shared.Node("n1"))...)
+	},
+	"same_cluster": func(t *testing.T) {
+		expect(t, ask(shared.Node("n2"), "PING"), "+PONG")
+		read := shared.History().Begin("read", "mark", nil)
+		mark := ask(shared.Node("n1"), "GET mark")
+		read.Ok(mark)
+		expect(t, mark, "first")
+	},
+	"new_cluster": func(t *testing.T) { expect(t, ask(shared.Node("n1"), "GET mark"), "$-1") },
+
+	"deposed_leader": TestDeposedLeader, "restart": TestRestart, "other_faults": TestOtherFaults,
+	"power_cut": TestPowerCut, "spare": TestSpare,
+	"valid_history": TestValidHistory, "invalid_history": TestInvalidHistory,
+	"failing_assertion": TestFailingAssertion, "timeout": TestTimeout, "crash": TestCrash,
+}
+
+func TestShared(t *testing.T) {
+	names := strings.Fields(os.Getenv("LABRYS_MEMBERS"))
+	system, settings := "./kv", []labrys.Setting{labrys.Nodes(2), labrys.Set("spare-nodes", 1)}
+	if names[0] == "deposed_leader" {
+		system = "labrys-store"
+		settings = []labrys.Setting{
+			labrys.Nodes(3), labrys.Set("workload", "register"), labrys.Set("needs", "power-cut"),
+		}
+	}
+	labrys.Run(t, system, func(c *labrys.Cluster) {
+		for _, name := range names {
+			member := members[name]
+			c.Run(name, func(t *testing.T, c *labrys.Cluster) {
+				shared = c
+				member(t)
+			})
+		}
+	}, settings...)
 }

@@ -1,12 +1,15 @@
 """The scenarios of ../../own_tests.rs. `scenarios_test.go` and `../scenarios.rs` have the same."""
 
+import os
+import select
 import socket
 
 import pytest
 
 import labrys
 
-pytestmark = pytest.mark.labrys(system="./kv", nodes=2)
+SCOPE = os.environ.get("LABRYS_SCOPE", "function")
+pytestmark = pytest.mark.labrys(system="./kv", nodes=2, scope=SCOPE, spare_nodes=int(SCOPE != "function"))
 
 
 def ask(node, command):
@@ -134,3 +137,45 @@ def test_missing_server(cluster):
 def test_endless(cluster):
     cluster["n2"].pause()
     cluster["n1"].run("sh", "-c", "while :; do redis-cli -h $0 PING; done", cluster["n1"].host, timeout=3600)
+
+
+@pytest.mark.labrys(time_limit="10s")
+def test_hanging(cluster):
+    sleep_for_ever()
+
+
+def sleep_for_ever():
+    select.select([], [], [])
+
+
+def test_first(cluster):
+    ask(cluster["n1"], "SET mark first")
+    cluster["n2"].kill()
+
+
+def test_same_cluster(cluster):
+    assert ask(cluster["n2"], "PING") == "+PONG"
+    with cluster.history.operation("read", "mark") as read:
+        read.result = ask(cluster["n1"], "GET mark")
+    assert read.result == "first"
+
+
+def test_new_cluster(cluster):
+    assert ask(cluster["n1"], "GET mark") == "$-1"
+
+
+@pytest.mark.labrys(system="./formed")
+def test_formed(cluster):
+    cluster.wipe(cluster.nodes)
+    cluster.form_cluster()
+    assert ask(cluster["n1"], "GET formed") == "yes"
+
+
+def test_three_assertions(cluster):
+    node = cluster["n1"]
+    cluster.run("redis-cli", "-h", node.host, "SET", "k", "v")
+    assert ask(node, "GET k") == "v"
+    node.wipe().end()
+    assert ask(node, "GET k") == "v"  # The second one.
+    node.restart()
+    assert ask(node, "GET k") == "v"

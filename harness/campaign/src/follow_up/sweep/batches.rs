@@ -31,7 +31,11 @@ impl Sweeper<'_> {
             Message::Began(_, directory, _) => lock(&running).push(directory),
             Message::Progress(_) => self.tell_progress(batches[0], &lock(&running), state),
             // The first run has had the same warnings.
-            Message::Note(_) | Message::Violation(_) | Message::Warning(_) | Message::Step(..) => {}
+            Message::Note(_)
+            | Message::Violation(_)
+            | Message::Warning(_)
+            | Message::Step(..)
+            | Message::Tests(_) => {}
         };
         let request = |(job, batch): (usize, &&[SweepPoint])| {
             let purpose = Purpose::Experiment(Experiment::default());

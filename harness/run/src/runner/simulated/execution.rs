@@ -290,6 +290,8 @@ impl Execution {
         Ok(child::receive(&output[..], &|message| {
             if let Message::Warning(warning) = message {
                 listener(Message::Warning(self.with_real_paths(&warning)));
+            } else if let Message::Tests(_) = message {
+                listener(message);
             }
         })?)
     }

@@ -14,7 +14,7 @@ use anyhow::{Context, Result, bail};
 use labrys_catalog::description::{RestartPolicy, Role, oracles};
 use labrys_checker::observer::{AssertionOutcome, Observation};
 use labrys_config::invalid;
-use labrys_host::{CLIENTS, DaemonSpec, Host};
+use labrys_host::{CLIENTS, DaemonSpec, Host, countdown};
 use labrys_sanitize::{output as collected, secrets};
 use labrys_simulator::{control, places};
 use labrys_testbed::image::{EXEC_FAILED, Image, Launcher};
@@ -33,13 +33,13 @@ use crate::under_test::node::{environment, shared_directory};
 use crate::under_test::processes::last_lines;
 
 /// The variable that names the directory in which our recorders leave a copy of each history.
-const HISTORIES_VARIABLE: &str = "LABRYS_HISTORIES";
+pub const HISTORIES_VARIABLE: &str = "LABRYS_HISTORIES";
 
 /// Maximum size of the test reports and assertions of one execution. A test takes a few hundred
 /// bytes, or some kilobytes with its output.
 const MAX_RESULT_BYTES: u64 = 64 << 20;
 /// Maximum size of a history that a command records: millions of operations.
-const MAX_HISTORY_BYTES: u64 = 512 << 20;
+pub const MAX_HISTORY_BYTES: u64 = 512 << 20;
 
 /// A directory that may contain the commands of a test template.
 pub struct CommandDirectory {
@@ -64,8 +64,8 @@ pub struct Execution {
     pub node: Option<usize>,
     /// The directory in which it starts.
     pub working_directory: PathBuf,
-    /// Its time limit.
-    pub within: Duration,
+    /// Returns the time until it is killed. That may be put off.
+    pub time_left: Box<dyn Fn() -> Duration + Send>,
     /// Further variables of its environment.
     pub variables: Vec<(String, String)>,
     /// A socket that is its standard input, and that gets its output as soon as it is printed.
@@ -179,7 +179,7 @@ impl Cluster {
             // A job is a part of the system, like a node.
             let passed = &self.system.description.pass_environment;
             labrys_sanitize::environment::restrict_like_node(&mut command, passed);
-            let code = exit_code(&mut command, host.as_ref(), PREPARE_TIMEOUT);
+            let code = exit_code(&mut command, host.as_ref(), &countdown(PREPARE_TIMEOUT));
             let printed = collected::close(&log)?;
             let how = match code.with_context(|| format!("the job `{name}`"))? {
                 Some(0) => return Ok(()),
@@ -227,7 +227,7 @@ impl Cluster {
         let replies = Replies::watch().context("watching for replies to the command")?;
         let echo = execution.terminal.as_ref().map(|it| Echo::attach(&mut command, it, &log));
         let echo = echo.transpose().context("connecting the test to the terminal")?;
-        let exit_code = exit_code(&mut command, host.as_ref(), execution.within)?;
+        let exit_code = exit_code(&mut command, host.as_ref(), &execution.time_left)?;
         drop(command);
         echo.into_iter().for_each(Echo::finish);
         let has_replies = replies.have_come()?;
@@ -389,8 +389,12 @@ fn create_replacing(path: &Path) -> Result<File> {
 
 /// Runs a command, and returns its exit code, 128 plus the signal that has killed it, or `None` if
 /// it timed out.
-fn exit_code(command: &mut Command, host: &dyn Host, within: Duration) -> Result<Option<i32>> {
-    let error = match host.execute(command, within) {
+fn exit_code(
+    command: &mut Command,
+    host: &dyn Host,
+    time_left: &dyn Fn() -> Duration,
+) -> Result<Option<i32>> {
+    let error = match host.execute(command, time_left) {
         Ok(status) => return Ok(status.code().or(status.signal().map(|signal| 128 + signal))),
         Err(error) if error.kind() == io::ErrorKind::TimedOut => return Ok(None),
         Err(error) => error,

@@ -50,7 +50,9 @@ use clients::clients_of;
 
 pub(crate) use self::clients::python_directory;
 pub(super) use commands::CommandLine;
-pub use executions::{CommandDirectory, Executed, Execution};
+pub use executions::{
+    CommandDirectory, Executed, Execution, HISTORIES_VARIABLE, MAX_HISTORY_BYTES,
+};
 pub(crate) use health::CHECK_TIMEOUT;
 pub use health::{ClusterSignals, Readiness};
 pub(crate) use logs::LogScans;
