@@ -19,7 +19,8 @@ use crate::ci::evidence_text;
 use crate::ci::markdown::{code_block, escape};
 use crate::describe::{display_name, plural, shortened};
 use crate::facts::REASON_LIMIT;
-use crate::summary::CULPRIT;
+use crate::proof::Part;
+use crate::summary::mark;
 use crate::violations::find;
 
 /// Target width of the bar area, in characters. The area is wider if there are more events than
@@ -52,10 +53,26 @@ pub(crate) fn caption(minimal: &MinimalHistory) -> String {
 /// effect later or never. The operation with the index `culprit` is marked, and never left out.
 #[must_use]
 pub fn diagram(minimal: &MinimalHistory, culprit: u64, history: &History) -> String {
-    let mut shown = minimal.operations.clone();
+    let part = |index| if index == culprit { Part::Culprit } else { Part::Premise };
+    draw(&minimal.operations, part, history)
+}
+
+/// Draws the `kept` operations of the counterexample of `found`, and its suspects.
+fn with_suspects(kept: &[MinimalOperation], found: &NonLinearizable, history: &History) -> String {
+    let mut shown = kept.to_vec();
+    if !found.suspects.is_empty() {
+        shown.retain(|one| found.suspects.iter().all(|other| other.operation != one.operation));
+        shown.extend_from_slice(&found.suspects);
+        shown.shared_sort_by_key(|one| (one.invoked_at, one.operation));
+    }
+    draw(&shown, |index| Part::of(index, found), history)
+}
+
+fn draw(operations: &[MinimalOperation], part: impl Fn(u64) -> Part, history: &History) -> String {
+    let mut shown = operations.to_vec();
     let hidden = shown.split_off(shown.len().min(OPERATIONS_SHOWN));
-    shown.extend(hidden.into_iter().find(|operation| operation.operation == culprit));
-    let hidden = minimal.operations.len() - shown.len();
+    shown.extend(hidden.into_iter().filter(|one| part(one.operation) != Part::Premise));
+    let hidden = operations.len() - shown.len();
     let columns = Columns::of(&shown);
     let mut text = String::new();
     let process = |operation: &MinimalOperation| {
@@ -71,7 +88,7 @@ pub fn diagram(minimal: &MinimalHistory, culprit: u64, history: &History) -> Str
         let bar = columns.bar(operation);
         let index = operation.operation;
         let what = shortened(&operation.description, TEXT_LIMIT);
-        let mark = if index == culprit { CULPRIT } else { "" };
+        let mark = mark(part(index));
         let _ = writeln!(
             text,
             "{:processes$}  {bar:bars$}  #{index:<digits$}  {what}{mark}",
@@ -87,11 +104,21 @@ pub fn diagram(minimal: &MinimalHistory, culprit: u64, history: &History) -> Str
 /// Returns the caption and the [`diagram`] of a violation's counterexample, or `None` if it has
 /// none. A long counterexample is reduced to a few operations and a summary of the others.
 pub(crate) fn abridged(proof: &NonLinearizable, history: &History) -> Option<(String, String)> {
-    let minimal = proof.minimal.as_ref()?;
+    let Some(minimal) = &proof.minimal else {
+        let suspects = || ("The suspects:".to_owned(), with_suspects(&[], proof, history));
+        return (!proof.suspects.is_empty()).then(suspects);
+    };
     let (kept, omitted) = crate::proof::abridge(minimal, proof, &history.operations());
-    let diagram = diagram(&kept, proof.operation, history)
+    let diagram = with_suspects(&kept.operations, proof, history)
         + &omitted.map(|omitted| omitted + "\n").unwrap_or_default();
-    Some((format!("{} (the distances are not to scale):", caption(minimal)), diagram))
+    let is_other = |suspect: &&MinimalOperation| {
+        minimal.operations.iter().all(|one| one.operation != suspect.operation)
+    };
+    let others = match proof.suspects.iter().filter(is_other).count() {
+        0 => String::new(),
+        others => format!(", drawn with {}", plural(others, "other suspect")),
+    };
+    Some((format!("{}{others} (the distances are not to scale):", caption(minimal)), diagram))
 }
 
 /// Horizontal layout of the diagram.
@@ -197,7 +224,7 @@ pub fn markdown(title: &str, verdict: &Verdict, history: &History) -> Option<Str
         escape(&shortened(&proof.what, REASON_LIMIT)),
         escape(&caption(minimal)),
         history.operations().len(),
-        code_block("text", &diagram(minimal, proof.operation, history)),
+        code_block("text", &with_suspects(&minimal.operations, proof, history)),
         code_block(language(history.notation()), &standalone(minimal, history))
     ))
 }

@@ -166,9 +166,13 @@ pub(crate) fn count(number: impl Display) -> String {
 
 /// `1 key`, `2 keys`.
 pub(crate) fn plural(number: impl Display, noun: &str) -> String {
-    let number = count(number);
-    let ending = if number == "1" { "" } else { "s" };
-    format!("{number} {noun}{ending}")
+    format!("{} {}", count(&number), self::noun(number, noun))
+}
+
+/// Returns the form of a noun that follows this number.
+pub(crate) fn noun(number: impl Display, singular: &str) -> String {
+    let ending = if count(number) == "1" { "" } else { "s" };
+    format!("{singular}{ending}")
 }
 
 /// Joins the first `limit` of `names`, and counts the others: `a, b and 3 more`.

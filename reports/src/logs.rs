@@ -2,6 +2,7 @@
 //! the history's time.
 //!
 //! A line is placed by the first timestamp in it, and a line without one follows the previous line.
+//! The order of a file counts for more than its timestamps.
 //! The `run-started` event relates wall-clock time to the history. Large logs are reduced to the
 //! lines closest to the violations and to the faults.
 
@@ -37,8 +38,9 @@ const FORMATS: [&str; 4] = [
     "%Y/%m/%d %H:%M:%S%.f",
     "%d %b %Y %H:%M:%S%.f",
 ];
+const SECOND_NS: i128 = 1_000_000_000;
 /// Every time zone's offset is a multiple of this.
-const ZONE_STEP_NS: i128 = 15 * 60 * 1_000_000_000;
+const ZONE_STEP_NS: i128 = 15 * 60 * SECOND_NS;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Line {
@@ -227,21 +229,30 @@ fn timed(text: &str, origin_ns: i128, end_ns: u64) -> Vec<(i64, &str)> {
     } else {
         (first_ns + ZONE_STEP_NS / 2).div_euclid(ZONE_STEP_NS) * ZONE_STEP_NS
     };
-    let mut time_ns = first_ns - zone_ns;
+    let start_ns = first_ns - zone_ns;
+    let mut time_ns = start_ns;
     let line = |line| {
-        let rest_of_run = time_ns..i128::from(end_ns) + ZONE_STEP_NS;
+        let rest_of_run = time_ns - SECOND_NS..i128::from(end_ns) + ZONE_STEP_NS;
         let in_seconds = || {
-            unix_seconds_ns(line)
-                .map(|unix_ns| unix_ns - origin_ns)
-                .filter(|ns| rest_of_run.contains(ns))
+            let ns = unix_seconds_ns(line)? - origin_ns;
+            rest_of_run.contains(&ns).then_some(ns + SECOND_NS - 1)
         };
-        time_ns = timestamp_ns(line)
-            .map(|unix_ns| unix_ns - origin_ns - zone_ns)
-            .or_else(in_seconds)
-            .unwrap_or(time_ns);
+        let stamped = timestamp(line).map(|(unix_ns, at)| {
+            // A line in whole seconds goes to the end of its second, so it never precedes its cause.
+            let has_fraction = line.as_bytes()[at].iter().any(|byte| b".,".contains(byte));
+            unix_ns - origin_ns - zone_ns + if has_fraction { 0 } else { SECOND_NS - 1 }
+        });
+        // A clock that was set back must not take all earlier lines with it.
+        time_ns = stamped.or_else(in_seconds).filter(|ns| *ns >= start_ns).unwrap_or(time_ns);
         (time_ns.clamp(i64::MIN.into(), i64::MAX.into()) as i64, line)
     };
-    text.lines().filter(|line| !line.trim().is_empty()).map(line).collect()
+    let mut lines: Vec<_> = text.lines().filter(|line| !line.trim().is_empty()).map(line).collect();
+    let mut next_ns = i64::MAX;
+    for (time_ns, _) in lines.iter_mut().rev() {
+        next_ns = next_ns.min(*time_ns);
+        *time_ns = next_ns;
+    }
+    lines
 }
 
 /// Reads Unix seconds in parentheses, as in `71:signal-handler (1798548882) Received
@@ -397,7 +408,16 @@ mod tests {
                    1:signal-handler (1795232046) Received SIGTERM\nid (1895232046)";
         let times: Vec<i64> =
             timed(log, ORIGIN_NS, 1).iter().map(|(at, _)| at / 1_000_000).collect();
-        assert_eq!(times, [1_250, 1_250, 10_000, 10_000]);
+        assert_eq!(times, [1_250, 1_250, 10_999, 10_999]);
+    }
+
+    #[test]
+    fn the_order_of_a_file_is_kept() {
+        let stamps = ["57.250", "57", "57.750", "58", "59.500", "59.400", "01.000", "59.600"];
+        let log = stamps.map(|seconds| format!("2026/11/21 05:33:{seconds} a\n")).concat();
+        let times: Vec<i64> =
+            timed(&log, ORIGIN_NS, 1).iter().map(|(at, _)| at / 1_000_000).collect();
+        assert_eq!(times, [1_250, 1_750, 1_750, 2_999, 3_400, 3_400, 3_400, 3_600]);
     }
 
     #[test]

@@ -60,6 +60,17 @@ impl Shown {
 }
 
 impl Part {
+    /// Returns the part of the operation with this index in a violation of linearizability.
+    pub fn of(index: u64, found: &NonLinearizable) -> Part {
+        let is_suspect = found.suspects.iter().any(|suspect| suspect.operation == index);
+        match found.suspects.len() {
+            0 if index == found.operation => Part::Culprit,
+            1 if is_suspect => Part::Culprit,
+            _ if is_suspect => Part::Candidate,
+            _ => Part::Premise,
+        }
+    }
+
     /// Returns the sign that precedes such an operation in the page.
     pub fn sign(self) -> &'static str {
         match self {
@@ -89,14 +100,18 @@ impl Proof {
         let mut wanted: Vec<(u64, Option<&str>, Part)> = Vec::new();
         let abridged = found.minimal.as_ref().map(|minimal| abridge(minimal, found, operations));
         let omitted = abridged.as_ref().and_then(|(_, omitted)| omitted.clone());
-        let part = |index| if index == found.operation { Part::Culprit } else { Part::Premise };
+        let part = |index| Part::of(index, found);
+        let suspects = found.suspects.iter();
+        wanted.extend(
+            suspects.map(|one| (one.operation, Some(&*one.description), part(one.operation))),
+        );
         if let Some((minimal, _)) = &abridged {
             let kept = minimal.operations.iter();
             wanted.extend(
                 kept.map(|kept| (kept.operation, Some(&*kept.description), part(kept.operation))),
             );
         }
-        wanted.push((found.operation, None, Part::Culprit));
+        wanted.push((found.operation, None, part(found.operation)));
         wanted.extend(found.named.iter().map(|&index| (index, None, Part::Context)));
         if abridged.is_none() {
             let steps = found.longest_linearization.iter().rev().take(4);
@@ -116,6 +131,7 @@ impl Proof {
         };
         if let Some(culprit) = proof.operations.iter_mut().find(is_long)
             && found.named.len() > 1
+            && found.suspects.is_empty()
         {
             culprit.description += &format!(": {}", shortened(&found.headline, DESCRIPTION_LIMIT));
         }

@@ -30,7 +30,7 @@ const LINES_LIMIT: usize = 17;
 const TEXT_LIMIT: usize = 160;
 
 /// Follows the line of the operation whose result is wrong.
-pub(crate) const CULPRIT: &str = "  ← culprit";
+const CULPRIT: &str = "  ← culprit";
 
 /// Whether to write terminal colours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -428,7 +428,7 @@ pub(crate) fn anomaly_title(anomaly: &IsolationAnomaly) -> String {
 }
 
 /// Returns what follows an operation with this part in a proof.
-fn mark(part: Part) -> &'static str {
+pub(crate) fn mark(part: Part) -> &'static str {
     match part {
         Part::Culprit => CULPRIT,
         Part::Candidate => "  ← candidate",

@@ -249,12 +249,14 @@ fn the_address_restores_the_view() {
     page.browser.type_into("#interactive input[type=search]", "n1");
     page.wait_for_text(".search", "2 found");
     page.browser.type_into("#interactive canvas", "+e");
+    page.browser.type_into("#log-viewer input[type=search]", "term");
+    page.browser.wait_for("location.hash.includes('search-logs=term')");
     page.browser.wait_for(&format!(
         "$('.range').innerText != {} && location.hash.includes('op=')",
         json!(opening_view)
     ));
     let view = "[$('.range').innerText.split('(')[1], $('.panel').innerText, $('#group').value, \
-                $('.search input').value]";
+                $('.search input').value, $('#log-viewer input').value]";
     let before = page.browser.evaluate(view);
     let fragment = page.browser.evaluate("location.hash");
     assert_eq!((&before[2], &before[3]), (&json!("node"), &json!("n1")));
@@ -452,4 +454,29 @@ fn the_index_sorts_filters_and_groups_runs() {
     page.browser.wait_for("$$('.violation[open] > summary').at(-1).innerText.includes('n2 has')");
     page.browser.wait_for(&fits.replace(".scroll'", "#story .scroll'"));
     page.assert_clean();
+}
+
+#[requires("a browser")]
+#[test]
+fn a_link_shows_its_title_and_the_whole_diagram() {
+    let mut page = Opened::page(&split_brain().rendered().index_html, 900);
+    page.browser.wait_for(READY);
+    let violations = "JSON.parse($('#timeline-data').textContent).violations";
+    let name = page.browser.evaluate(&format!("encodeURIComponent({violations}[0].name)"));
+    page.reload(&format!("#show={}", name.as_str().unwrap()));
+    page.browser.wait_for(READY);
+    let top = "$('details.violation[open]').getBoundingClientRect().top";
+    page.browser.wait_for(&format!("scrollY > 0 && {top} >= $('nav').offsetHeight"));
+    let is_cut = "$$('.diagram').some(one => one.offsetWidth > one.parentElement.clientWidth)";
+    assert_eq!(page.browser.evaluate(is_cut), false);
+    page.assert_clean();
+}
+
+#[requires("a browser")]
+#[test]
+fn a_live_page_has_no_link_that_does_nothing() {
+    let html = labrys_reports::runs::live(&split_brain().inputs(), true);
+    assert!(html.contains("href=\"#op="));
+    let mut page = Opened::page(&html, 1400);
+    page.browser.wait_for("$('.bar') && !$('a[href^=\"#op=\"]')");
 }

@@ -158,6 +158,20 @@ pub enum TrapAction {
     Stop,
     /// The connection is reset.
     Reset,
+    /// The request gets an error of HTTP in place of its reply. In another protocol, this is a
+    /// `Close`.
+    Error,
+    /// The connection is closed in place of the reply.
+    Close,
+    /// The connection is closed, and the request arrives only when the trap is repaired.
+    Late,
+}
+
+impl TrapAction {
+    /// Returns whether it fires only at a request, whose reply it replaces.
+    pub fn spoils_reply(self) -> bool {
+        matches!(self, TrapAction::Error | TrapAction::Close | TrapAction::Late)
+    }
 }
 
 /// What a rule does to segments.

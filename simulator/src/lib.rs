@@ -98,6 +98,8 @@ pub struct Config {
     /// Directories that get a writable overlay, which is discarded after the run: a map from the
     /// sandbox path to the host path.
     pub caches: BTreeMap<PathBuf, PathBuf>,
+    /// Files in the replaced directories, of which programs get a copy at the same path.
+    pub copied: Vec<PathBuf>,
     /// The [loops](Summary::busy_loops) that an earlier execution has found. With `None`, this one
     /// looks for them.
     pub busy_loops: Option<BTreeMap<String, BusyLoop>>,

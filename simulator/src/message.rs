@@ -58,6 +58,9 @@ pub struct Message {
     pub connection: [SocketAddrV4; 2],
     /// Whether the sender has opened the connection.
     pub is_request: bool,
+    /// Whether it begins a request of HTTP.
+    #[serde(default)]
+    pub is_http: bool,
     /// When it was sent.
     pub time_ns: i64,
     /// How often the server's machine has changed a directory, or a file other than a standard
@@ -92,6 +95,17 @@ impl Message {
         let by_kind = format!("{} to {}: {}", self.sender, self.receiver, self.kind);
         [self.name(), self.full_name(), by_kind]
     }
+}
+
+/// What follows a request in a node's log of messages. Only a request has a reply to spoil.
+pub const REQUEST_MARK: &str = "\t(request)";
+
+/// Returns the method of the HTTP request with which `bytes` begin, if they do.
+pub(crate) fn http_method(bytes: &[u8]) -> Option<&str> {
+    let mut request = httparse::Request::new(&mut []);
+    // It has no room for the headers, which do not matter.
+    let _ = request.parse(bytes);
+    request.version.and(request.method)
 }
 
 /// Returns whether a kind consists of words, and is not a size.

@@ -1,12 +1,13 @@
-"""Labrys client for etcd (docs/clients.md), for all workloads but `register`. It uses one node's JSON gateway and never retries.
+"""Labrys's client for etcd's protocol (docs/clients.md), for all that the one in Rust cannot do. It uses one node's JSON gateway and never retries.
 
 etcd's own driver exists only for Go. The gateway offers the same calls as the gRPC API.
 """
-import base64, http.client, json, math, random, sys
+import base64, http.client, json, math, random
 import labrys
+from labrys import drivers
 
-address, port, serializable = sys.argv[1], int(sys.argv[2]), sys.argv[3] == "serializable"
-connection, timeout = None, 1
+address, tls, serializable = drivers.own.address, drivers.tls_context(), drivers.settings.get("reads") == "serializable"
+connection, timeout, headers = None, 1, {}
 
 def encode(text):
     return base64.b64encode(str(text).encode()).decode()
@@ -15,10 +16,18 @@ def value_of(pair):
     return json.loads(base64.b64decode(pair["value"])) if pair else None
 
 def connect():
-    fresh = http.client.HTTPConnection(address, port, 0.5)
+    fresh = http.client.HTTPSConnection(address, timeout=0.5, context=tls) if tls else http.client.HTTPConnection(address, timeout=0.5)
     try:
         fresh.connect()
-    except OSError as error:
+        if drivers.user:
+            # A token does not outlive a restart, which also ends the connection.
+            fresh.sock.settimeout(timeout)
+            fresh.request("POST", "/v3/auth/authenticate", json.dumps({"name": drivers.user, "password": drivers.password}))
+            reply = json.loads(fresh.getresponse().read())
+            if "token" not in reply:
+                raise OSError(reply.get("message", reply))
+            headers["Authorization"] = reply["token"]
+    except (OSError, http.client.HTTPException) as error:
         raise labrys.Fail(f"cannot connect: {error}")
     return fresh
 
@@ -26,7 +35,7 @@ def call(path, **request):
     global connection
     current, connection = connection or connect(), None
     current.sock.settimeout(timeout)
-    current.request("POST", f"/v3/{path}", json.dumps(request))
+    current.request("POST", f"/v3/{path}", json.dumps(request), headers)
     response = current.getresponse()
     reply = json.loads(response.read())
     connection = current if current.sock else None
@@ -34,6 +43,8 @@ def call(path, **request):
         return reply
     if "requested lease not found" in str(reply):
         raise labrys.Fail("lease-unknown")
+    if response.status == 401:
+        connection = None
     raise OSError(reply.get("message", reply))
 
 def harmless(function, *arguments, **named):
@@ -105,7 +116,7 @@ def poll(key, known, position):
     try:
         stream.sock.settimeout(timeout)
         request = {"key": encode(key), "start_revision": position + 1 if position else pair["create_revision"]}
-        stream.request("POST", "/v3/watch", json.dumps({"create_request": request}))
+        stream.request("POST", "/v3/watch", json.dumps({"create_request": request}), headers)
         for line in stream.getresponse():
             result = json.loads(line)["result"]
             if result.get("canceled"):
@@ -158,7 +169,11 @@ def execute(op):
         return value_of(get(op.key))
     if op.f == "poll":
         return poll(op.key, *(op.value or (0, 0)))
-    if op.f == "send":
+    if op.f == "cas":
+        expected = {**put(op.key, op.value[0]), "target": "VALUE"}
+        commit([expected], [{"request_put": put(op.key, op.value[1])}], "precondition-failed")
+        return op.value
+    if op.f in ("send", "write"):
         call("kv/put", **put(op.key, op.value))
         return op.value
     if op.f in ("acquire", "release", "write-if-held"):

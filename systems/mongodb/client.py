@@ -1,14 +1,22 @@
-"""Labrys client for a MongoDB replica set (docs/clients.md). The driver finds the primary, and retries writes by itself."""
-import sys
+"""Labrys's client for MongoDB's protocol (docs/clients.md). The driver finds the primary, and retries writes by itself."""
+import pathlib, tempfile
 import labrys, pymongo
+from labrys import drivers
 from pymongo.errors import PyMongoError, ServerSelectionTimeoutError
 from pymongo.read_concern import ReadConcern
 
-members, w, level = sys.argv[1:]
+w, level = drivers.settings.get("write-concern", "majority"), drivers.settings.get("read-concern", "linearizable")
 # A power cut closes no connection, and the driver's monitors wait for `connectTimeoutMS` before they open another.
-timing = {"heartbeatFrequencyMS": 500, "connectTimeoutMS": 2000}
-mongo = pymongo.MongoClient(members.split(","), replicaSet="labrys", w=int(w) if w.isdigit() else w, **timing)
-values = mongo.labrys["values"]
+options = {"heartbeatFrequencyMS": 500, "connectTimeoutMS": 2000, "username": drivers.user, "password": drivers.password}
+if drivers.ca:
+    options.update(tls=True, tlsCAFile=drivers.ca, tlsAllowInvalidHostnames=True)
+if drivers.certificate:
+    # The driver wants both in one file. This one has no name that could outlive the process.
+    both = tempfile.TemporaryFile(buffering=0)
+    both.write(pathlib.Path(drivers.certificate).read_bytes() + b"\n" + pathlib.Path(drivers.key).read_bytes())
+    options.update(tlsCertificateKeyFile=f"/proc/self/fd/{both.fileno()}")
+mongo = pymongo.MongoClient([server.address for server in drivers.servers], w=int(w) if w.isdigit() else w, **options)
+values = mongo[drivers.settings.get("database", "labrys")]["labrys"]
 reader = values.with_options(read_concern=ReadConcern(level))
 
 def transact(steps):

@@ -1,11 +1,14 @@
 """Usage: admin.py ADDRESS:PORT COMMAND. Makes the stream's leader step down (`step-down`), or replaces one of its followers (`replace-peer`).
 
 `lead` makes the server at that address the leader, and `poke` makes it send a request to the other servers.
+`prepare WORKLOAD REPLICAS` creates the stream, unless a built-in workload will.
 Application faults run this script. They run without the driver, so it speaks the NATS protocol directly.
 """
 import json, random, socket, sys, time
 
-node, command = sys.argv[1:]
+node, command, *arguments = sys.argv[1:]
+if command == "prepare" and arguments[0] not in ("", "none"):
+    sys.exit()
 server = socket.create_connection(node.split(":"), 1)
 lines = server.makefile("rb")
 name = json.loads(lines.readline()[len("INFO "):])["server_name"]
@@ -27,7 +30,18 @@ def call(subject, **request):
         sys.exit(str(reply["error"]))
     return reply
 
-if command == "step-down":
+if command == "prepare":
+    # Until the servers have elected a leader, they refuse the request or do not answer it.
+    for _ in range(60):
+        try:
+            call("CREATE", name="labrys", subjects=["labrys.>"], num_replicas=int(arguments[1]))
+            break
+        except (SystemExit, OSError):
+            time.sleep(0.5)
+            lines = server.makefile("rb")
+    else:
+        sys.exit("the servers did not create the stream")
+elif command == "step-down":
     call("LEADER.STEPDOWN")
 elif command == "lead":
     for _ in range(20):

@@ -1,16 +1,20 @@
-"""Labrys client for NATS JetStream (docs/clients.md), on nats-py.
-
-If a number of replicas and a workload are passed as further arguments, it only creates the stream for that workload and exits.
-"""
-import asyncio, json, sys, time, uuid
-import nats
+"""Labrys's client for NATS JetStream (docs/clients.md), on nats-py."""
+import asyncio, json, time, uuid
+import labrys, nats
+from labrys import drivers
 from nats.js import api
 from nats.js.errors import APIError, NoStreamResponseError, NotFoundError
 
-server, reads, message_ids = sys.argv[1:4]
+reads, message_ids = drivers.settings.get("reads", "confirmed"), drivers.settings.get("message-ids", "true")
+# A key-value bucket is a stream that keeps the last message of each subject.
+BUCKET = dict(max_msgs_per_subject=1, discard="new", allow_direct=reads == "direct")
+KIND = {"kafka": {}, "queue": dict(retention="workqueue")}.get(drivers.workload, BUCKET)
+# An attached cluster may still have the stream of another workload.
+STREAM = f"labrys-{drivers.workload}" if drivers.is_attached else "labrys"
+STREAM_NOT_FOUND = 10059
 WRONG_LAST_SEQUENCE = (10071, 10164)
 connection, js, consumers = None, None, set()
-last_used = 0.0
+last_used, may_lack_stream = 0.0, True
 
 async def connect(timeout):
     """Connects to the client's own node. Automatic reconnection is off, so the driver never sends a request twice."""
@@ -25,24 +29,26 @@ async def connect(timeout):
     last_used = time.monotonic()
     if connection is None or not connection.is_connected:
         connection = await nats.connect(
-            server, allow_reconnect=False, connect_timeout=0.5, max_reconnect_attempts=1, reconnect_time_wait=0, error_cb=ignore
+            drivers.own.address, user=drivers.user, password=drivers.password, tls=drivers.tls_context(),
+            allow_reconnect=False, connect_timeout=0.5, max_reconnect_attempts=1, reconnect_time_wait=0, error_cb=ignore
         )
     js = connection.jetstream(timeout=timeout)
 
-async def create(replicas, workload):
-    """Creates the stream, retrying until the servers have elected a leader."""
-    # A key-value bucket is a stream that keeps the last message of each subject.
-    bucket = dict(max_msgs_per_subject=1, discard="new", allow_direct=reads == "direct")
-    settings = {"kafka": {}, "queue": dict(retention="workqueue")}.get(workload, bucket)
-    deadline = time.monotonic() + 60
-    while True:
-        try:
-            await connect(2)
-            return await js.add_stream(name="labrys", subjects=["kv.>", "log.>", "jobs.>"], num_replicas=replicas, **settings)
-        except (OSError, nats.errors.Error) as error:
-            if time.monotonic() > deadline:
-                sys.exit(f"the stream was not created: {error!r}")
-            await asyncio.sleep(0.1)
+async def prepare(timeout):
+    """Creates the stream if the servers say that it is missing. Without a leader they say nothing, and a stream may still work."""
+    global may_lack_stream
+    try:
+        await connection.jetstream(timeout=timeout / 3).stream_info(STREAM)
+    except NotFoundError:
+        replicas = int(drivers.settings.get("replicas", min(len(drivers.servers), 3)))
+        await js.add_stream(name=STREAM, subjects=[f"{STREAM}.>"], num_replicas=replicas, **KIND)
+    except nats.errors.Error:
+        pass
+    may_lack_stream = False
+
+def suspect_stream():
+    global may_lack_stream
+    may_lack_stream = True
 
 async def harmless(call):
     """Awaits a call and turns any error into a `fail`. Only for calls that have no effect that the history could show."""
@@ -65,6 +71,7 @@ async def publish(subject, value, revision=None):
     try:
         return (await js.publish(subject, json.dumps(value).encode(), headers=headers)).seq
     except NoStreamResponseError:
+        suspect_stream()
         raise labrys.Fail("no responders")
     except APIError as error:
         if error.err_code not in WRONG_LAST_SEQUENCE:
@@ -73,13 +80,15 @@ async def publish(subject, value, revision=None):
 async def get(subject):
     """Returns the value and its revision, or (None, 0) if the key is missing. If the stream itself is gone, every key is missing."""
     try:
-        message = await js.get_msg("labrys", subject=subject, direct=reads == "direct")
+        message = await js.get_msg(STREAM, subject=subject, direct=reads == "direct")
         return json.loads(message.data), int(message.seq)
-    except NotFoundError:
+    except NotFoundError as error:
+        if error.err_code == STREAM_NOT_FOUND:
+            suspect_stream()
         return None, 0
 
 async def register(op):
-    subject = f"kv.{op.key}"
+    subject = f"{STREAM}.kv.{op.key}"
     if op.f == "write":
         await publish(subject, op.value)
         return op.value
@@ -101,7 +110,7 @@ async def fetch(subject, offset):
     records = []
     try:
         while len(records) < 8:
-            message = await js.get_msg("labrys", seq=max(offset, 1), subject=subject, next=True)
+            message = await js.get_msg(STREAM, seq=max(offset, 1), subject=subject, next=True)
             records.append([message.seq, json.loads(message.data)])
             offset = message.seq + 1
     except NotFoundError:
@@ -111,13 +120,13 @@ async def fetch(subject, offset):
 async def dequeue(key):
     name = f"queue-{key}"
     if name not in consumers:
-        await js.add_consumer("labrys", durable_name=name, filter_subject=f"jobs.{key}", ack_policy="explicit", ack_wait=2)
+        await js.add_consumer(STREAM, durable_name=name, filter_subject=f"{STREAM}.jobs.{key}", ack_policy="explicit", ack_wait=2)
         consumers.add(name)
     # Send the pull request by hand, because the driver's `fetch` cannot tell an empty queue from a timeout.
     request = json.dumps({"batch": 1, "no_wait": True}).encode()
     inbox = await connection.subscribe(connection.new_inbox())
     try:
-        await connection.publish(f"$JS.API.CONSUMER.MSG.NEXT.labrys.{name}", request, reply=inbox.subject)
+        await connection.publish(f"$JS.API.CONSUMER.MSG.NEXT.{STREAM}.{name}", request, reply=inbox.subject)
         message = await inbox.next_msg(1)
     finally:
         await inbox.unsubscribe()
@@ -125,27 +134,23 @@ async def dequeue(key):
         # A lost acknowledgement leads to a redelivery, which `total-queue` allows.
         await message.ack()
         return json.loads(message.data)
-    state = await js.consumer_info("labrys", name)
+    state = await js.consumer_info(STREAM, name)
     if message.headers.get("Status") != "404" or state.num_ack_pending or state.num_pending:
         raise labrys.Fail("messages are pending")
 
 async def perform(op):
     await harmless(connect(op.timeout * 0.9))
+    if may_lack_stream:
+        await harmless(prepare(op.timeout))
     if op.f == "produce":
-        return await publish(f"log.{op.key}", op.value)
+        return await publish(f"{STREAM}.log.{op.key}", op.value)
     if op.f == "fetch":
-        return await fetch(f"log.{op.key}", op.value)
+        return await fetch(f"{STREAM}.log.{op.key}", op.value)
     if op.f == "enqueue":
-        await publish(f"jobs.{op.key}", op.value)
+        await publish(f"{STREAM}.jobs.{op.key}", op.value)
         return op.value
     return await (dequeue(op.key) if op.f == "dequeue" else register(op))
 
 loop = asyncio.new_event_loop()
-if len(sys.argv) > 4:
-    loop.run_until_complete(create(int(sys.argv[4]), sys.argv[5]))
-    loop.run_until_complete(connection.close())
-else:
-    import labrys
-
-    # `dequeue` is listed as a read, so that its errors are `fail`: it removes a message only when it also returns that message.
-    labrys.client(lambda op: loop.run_until_complete(asyncio.wait_for(perform(op), op.timeout * 0.9)), reads=["read", "fetch", "dequeue"])
+# `dequeue` is listed as a read, so that its errors are `fail`: it removes a message only when it also returns that message.
+labrys.client(lambda op: loop.run_until_complete(asyncio.wait_for(perform(op), op.timeout * 0.9)), reads=["read", "fetch", "dequeue"])

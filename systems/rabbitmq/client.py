@@ -1,12 +1,18 @@
-"""Labrys client for RabbitMQ quorum queues, with publisher confirms (docs/clients.md)."""
-import json, signal, sys
+"""Labrys's client for AMQP 0-9-1 (docs/clients.md), on pika, with publisher confirms."""
+import json, signal
 import labrys, pika
+from labrys import drivers
 
-parameters = pika.ConnectionParameters(sys.argv[1], int(sys.argv[2]), socket_timeout=1, stack_timeout=2, heartbeat=0)
+tls = drivers.tls_context()
+parameters = pika.ConnectionParameters(
+    drivers.own.host, drivers.own.port, drivers.settings.get("virtual-host", "/"),
+    pika.PlainCredentials(drivers.user or "guest", drivers.password or "guest"),
+    ssl_options=tls and pika.SSLOptions(tls), socket_timeout=1, stack_timeout=2, heartbeat=0,
+)
 channel, declared = None, set()
 # RabbitMQ 4 drops a message that has been returned more than 20 times, as each dequeue that times out does. -1 would lift
 # the limit there, but makes RabbitMQ 3 drop a message on its first return.
-ARGUMENTS = {"x-queue-type": "quorum", "x-delivery-limit": 2**31 - 1}
+ARGUMENTS = {"x-queue-type": "quorum", "x-delivery-limit": 2**31 - 1} if drivers.settings.get("queue-type") != "classic" else {}
 
 def time_out(*_):
     raise TimeoutError("no reply")

@@ -1,10 +1,11 @@
-"""Labrys client for Redis (docs/clients.md), on redis-py without retries. Usage: client.py sentinel|cluster ADDRESS PORT."""
-import sys
+"""Labrys's client for Redis's protocol (docs/clients.md), on redis-py without retries."""
 import labrys, redis
+from labrys import drivers
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-mode, address, port = sys.argv[1], sys.argv[2], int(sys.argv[3])
+LOGIN = {"username": drivers.user or drivers.settings.get("user"), "password": drivers.password or drivers.settings.get("password")}
+TLS = {"ssl": True, "ssl_check_hostname": False, "ssl_ca_certs": drivers.ca, "ssl_certfile": drivers.certificate, "ssl_keyfile": drivers.key}
 # In each script, KEYS[1] is the register, KEYS[2] its lock, and KEYS[3] the last fencing token issued for that lock.
 HELD = "if redis.call('GET', KEYS[2]) ~= ARGV[1] then return false end "
 SCRIPTS = {
@@ -22,12 +23,20 @@ REJECTIONS = (redis.BusyLoadingError, redis.ReadOnlyError, redis.exceptions.Clus
 db = None
 
 def connect(timeout):
-    settings = dict(protocol=2, socket_timeout=timeout, socket_connect_timeout=0.5, retry=Retry(NoBackoff(), 0))
-    if mode == "cluster":
-        return redis.RedisCluster(address, port, require_full_coverage=False, dynamic_startup_nodes=False, **settings)
-    primary = redis.Redis(*redis.Redis(address, port, **settings).sentinel_get_master_addr_by_name("main"), **settings)
-    primary.ping()
-    return primary
+    settings = dict(protocol=2, socket_timeout=timeout, socket_connect_timeout=0.5, retry=Retry(NoBackoff(), 0), **TLS if drivers.ca else {})
+    if drivers.settings.get("cluster") == "true":
+        return redis.RedisCluster(drivers.own.host, drivers.own.port, require_full_coverage=False, dynamic_startup_nodes=False, **LOGIN, **settings)
+    if "sentinel" in drivers.settings:
+        host, _, port = drivers.settings["sentinel"].rpartition(":")
+        address = redis.Redis(host, int(port), **settings).sentinel_get_master_addr_by_name(drivers.settings.get("primary-name", "mymaster"))
+        primary = redis.Redis(*address, **LOGIN, **settings)
+        primary.ping()
+        return primary
+    own = redis.Redis(drivers.own.host, drivers.own.port, **LOGIN, **settings)
+    replication = own.info("replication")
+    if replication.get("role") != "slave":
+        return own
+    return redis.Redis(replication["master_host"], replication["master_port"], **LOGIN, **settings)
 
 def perform(op):
     # The braces put the three keys in one hash slot.

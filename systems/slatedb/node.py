@@ -117,7 +117,7 @@ async def await_vacancy():
 
 async def open_database():
     store = slate.ObjectStoreBuilder(slate.ObjectStoreType.S3)
-    for name, value in {"endpoint": f"http://{storage}", "bucket": "labrys", "allow_http": "true", "skip_signature": "true", "timeout": "2s"}.items():
+    for name, value in {"endpoint": f"http://{storage}", "bucket": "labrys", "allow_http": "true", "access_key_id": "labrys", "secret_access_key": "labrys-secret", "timeout": "2s"}.items():
         store.with_config(name, value)
     builder = slate.DbBuilder("db", store.build())
     builder.with_settings(slate.Settings.from_file("slatedb.toml"))

@@ -1,17 +1,21 @@
-"""Labrys client for ZooKeeper (docs/clients.md), on Kazoo, with one znode per key. It uses one node and never retries a request."""
-import json, logging, sys, threading, time
+"""Labrys's client for ZooKeeper's protocol (docs/clients.md), on Kazoo, with one znode per key. It uses one node and never retries a request."""
+import json, logging, threading, time
 import labrys
 from kazoo.client import KazooClient
 from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError, RolledBackError, RuntimeInconsistency
 from kazoo.protocol.states import Callback
+from labrys import drivers
 
-server, reads = sys.argv[1:]
+reads = drivers.settings.get("reads", "write")
+LOGIN = {"use_ssl": bool(drivers.ca), "ca": drivers.ca, "certfile": drivers.certificate, "keyfile": drivers.key}
+if drivers.user:
+    LOGIN["auth_data"] = [("digest", f"{drivers.user}:{drivers.password}")]
 logging.disable()
 deadline = 0
 
 def session():
     """Starts a session whose timeout exceeds the TTL of every lock. Returns its client, and an event that is set once it connects."""
-    client = KazooClient(server, timeout=4, connection_retry={"max_tries": -1, "delay": 0.1, "max_delay": 0.3})
+    client = KazooClient(drivers.own.address, timeout=4, connection_retry={"max_tries": -1, "delay": 0.1, "max_delay": 0.3}, **LOGIN)
     return client, client.start_async()
 
 def remaining():
@@ -51,9 +55,9 @@ def read(path):
     """
     if reads == "write":
         try:
-            wait(zk.set_async("/barrier", b""))
+            wait(zk.set_async("/labrys-barrier", b""))
         except NoNodeError:
-            ensure("/barrier")
+            ensure("/labrys-barrier")
     elif reads == "sync":
         wait(zk.sync_async(path))
     return get(path)
@@ -80,20 +84,20 @@ def transact(steps):
     """Reads the keys, and commits a `multi` that checks all their versions. Even a read-only transaction goes through the quorum."""
     found = {}
     for key in {key for _, key, _ in steps}:
-        found[key] = harmless(get, f"/{key}")
+        found[key] = harmless(get, f"/labrys-{key}")
         if found[key][1] is None:
-            harmless(ensure, f"/{key}")
+            harmless(ensure, f"/labrys-{key}")
             found[key] = None, 0
     values, transaction = {key: value for key, (value, _) in found.items()}, zk.transaction()
     for key, (_, version) in found.items():
-        transaction.check(f"/{key}", version)
+        transaction.check(f"/labrys-{key}", version)
     for step in steps:
         f, key, value = step
         if f == "r":
             step[2] = values[key]
         else:
             values[key] = [*(values[key] or []), value] if f == "append" else value
-            transaction.set_data(f"/{key}", encode(values[key]))
+            transaction.set_data(f"/labrys-{key}", encode(values[key]))
     commit(transaction, "conflict")
     return steps
 
@@ -148,7 +152,7 @@ def watch(path, seconds):
 
 def execute(op):
     global deadline
-    deadline, path = time.monotonic() + op.timeout * 0.9, f"/{op.key}"
+    deadline, path = time.monotonic() + op.timeout * 0.9, f"/labrys-{op.key}"
     # Fail early while disconnected. Otherwise Kazoo would queue the request until it has reconnected.
     if not is_connected.wait(remaining() / 2):
         raise labrys.Fail("not connected")

@@ -10,6 +10,7 @@
 //! - `user`, `hints`: run the commands that Labrys proposes.
 //! - `properties`: four more tests, which edit these histories and those of the corpus.
 //! - `planted`: a test of the proofs of anomalies in long histories.
+//! - `suspects`: tests of the operations that an explanation marks.
 //! - `excuses`: tests of the proofs that no other reading can excuse.
 //! - `invariance`: tests of the changes that must leave a verdict as it is.
 //!
@@ -32,6 +33,7 @@ mod objects;
 mod planted;
 mod properties;
 mod sessions;
+mod suspects;
 mod table;
 mod transactions;
 mod user;

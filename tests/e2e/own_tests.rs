@@ -118,10 +118,10 @@ fn check(project: &Project, scenario: &str) {
         Failure(texts) => drop(expect_failure(project, scenario, texts)),
         Repeatable => {
             let printed = expect_failure(project, scenario, &["k is lost with <"]);
-            let repeat = captured(r"repeat  (.*)", &printed);
+            let repeat = captured(REPEAT, &printed);
             assert_eq!(repeat.starts_with("LABRYS_SIM=1 "), project.testbed == Simulated);
             let again = failure_of(finish(&mut project.repeater(scenario, &repeat)));
-            for same in [r"lost with <(\d+)>", r"repeat  (.*)"] {
+            for same in [r"lost with <(\d+)>", REPEAT] {
                 assert_eq!(captured(same, &again), captured(same, &printed));
             }
         }
@@ -279,3 +279,6 @@ fn a_thread_without_the_name_of_a_test_is_refused() {
     let ended = std::thread::spawn(|| cluster::test("etcd").run(|_| Ok(()))).join();
     panic::resume_unwind(ended.unwrap_err());
 }
+
+/// The line that repeats a test, without the colours that JUnit puts around it.
+const REPEAT: &str = r"repeat  ([^\x1b\n]*)";

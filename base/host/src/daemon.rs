@@ -26,6 +26,9 @@ pub struct DaemonSpec {
     /// node gets. Their values may be tokens, so they stay out of the nemesis's journal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub passed_variables: Vec<String>,
+    /// The user as whom it sees itself, if that is not root: see [`as_user`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
     /// The node's directory, created if missing.
     pub directory: PathBuf,
     /// Its working directory, if that is not the node's directory.
@@ -59,6 +62,19 @@ pub struct DaemonSpec {
     /// `None` if it has a network namespace to itself, in which every packet is its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Box<SharedNetwork>>,
+}
+
+/// Returns the words before a command that make it see itself as `user`, if there is one.
+///
+/// A user namespace maps the real user to that one, so it needs no privilege, and no file changes
+/// its owner. The command gets its own System V IPC too, because the nodes now are one user to
+/// PostgreSQL, which would find the shared memory of the others in use.
+pub fn as_user(user: Option<&str>) -> Vec<String> {
+    let Some(user) = user else { return Vec::new() };
+    // The group `nogroup` or `nobody`. Not every user has a group of the same name.
+    let words =
+        ["unshare", "--user", "--ipc", &format!("--map-user={user}"), "--map-group=65534", "--"];
+    words.map(str::to_owned).into()
 }
 
 impl DaemonSpec {

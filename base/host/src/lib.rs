@@ -19,7 +19,7 @@ pub use commands::{
     CommandLine, Commands, Failpoint, FailpointCommands, MembershipCommands, NodeCommand,
     NodeCommandName, Verify,
 };
-pub use daemon::{DAEMON_FILE, DaemonSpec};
+pub use daemon::{DAEMON_FILE, DaemonSpec, as_user};
 pub use data_survey::{DataSurvey, SurveyedData};
 pub use faketime::{
     ClockMechanism, FakeTime, Jump, LIBFAKETIME_FIX, Libfaketime, bypass_reason, find_libfaketime,

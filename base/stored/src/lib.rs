@@ -69,10 +69,10 @@ impl Format {
     pub const fn version(self) -> u32 {
         match self {
             Format::Run => 8,
-            Format::Verdict => 5,
+            Format::Verdict => 6,
             Format::Gate => 4,
             Format::Progress => 5,
-            Format::Journal => 5,
+            Format::Journal => 6,
             Format::Attempts => 1,
         }
     }

@@ -108,6 +108,10 @@ impl<'a> Meter<'a> {
         work(&Meter { budget, held_bytes: AtomicUsize::new(self.held_bytes()) })
     }
 
+    pub fn budget(&self) -> Budget<'a> {
+        self.budget
+    }
+
     /// Fails if the time is up or the check was cancelled.
     pub fn check_time(&self) -> Result<(), Exhausted> {
         self.check_time_at(self.elapsed())

@@ -301,16 +301,19 @@ impl<'t> Trace<'t> {
         (from.max(self.first)..to).filter(|&rank| self.before(rank) != self.before(rank + 1))
     }
 
-    /// Returns the last change before which `call` was legal, or else the last one without which it
-    /// would be legal at the end.
+    /// Returns the last change before which `call` was legal, or without which it would be legal at
+    /// the end. An earlier change may have been undone since.
     fn missed(&self, model: &Stepper<'_>, call: Call) -> Result<Option<Missed>, Exhausted> {
         let changes = || self.changes(0, self.calls.len()).rev();
+        let mut stale = None;
         for rank in changes().chain((self.first > 0).then_some(0)) {
             if model.step(self.before(rank), call)?.is_some() {
-                return Ok(Some(Missed { rank, is_lost: false, state: self.before(rank).clone() }));
+                stale = Some(Missed { rank, is_lost: false, state: self.before(rank).clone() });
+                break;
             }
         }
-        let recent: Vec<usize> = changes().take(RECENT).collect();
+        let is_later = |rank: &usize| stale.as_ref().is_none_or(|stale| *rank > stale.rank);
+        let recent: Vec<usize> = changes().take_while(is_later).take(RECENT).collect();
         for (number, &rank) in recent.iter().enumerate() {
             let later = recent[..number].iter().rev().map(|&later| self.calls[later]);
             let state = model.apply(self.before(rank).clone(), later)?;
@@ -318,7 +321,7 @@ impl<'t> Trace<'t> {
                 return Ok(Some(Missed { rank, is_lost: true, state }));
             }
         }
-        Ok(None)
+        Ok(stale)
     }
 
     /// Returns the rank at which the explanation of `call` begins: for a stale result, that of the

@@ -4,6 +4,9 @@
 //! enqueue. A value is *rare* if few sources mention it, however often it is read. A value that no
 //! source mentions is rare if few operations do. A text that consists of the texts of sources, like
 //! the result of several appends, mentions those.
+//!
+//! An append that returns the new value is legal in only one state. It is the source of the value
+//! that it *reports*: its first one, if it mentions that again, alone or within a text.
 
 use std::hash::{Hash, Hasher};
 
@@ -42,6 +45,8 @@ pub(crate) enum Initially {
 
 pub(crate) struct Described {
     pub initially: Initially,
+    /// The value that it reports.
+    pub reported: Option<ValueId>,
     /// Its rare values, in order.
     pub values: Vec<ValueId>,
     /// A hash of all that it mentions, in which all rare values look alike.
@@ -67,17 +72,38 @@ impl Values {
             REFUSED => Initially::Refused,
             _ => Initially::Source,
         });
-        let described = |initially| Described { initially, values: Vec::new(), shape: 0 };
+        let described =
+            |initially| Described { initially, reported: None, values: Vec::new(), shape: 0 };
         let mut values = Values { all: Vec::new(), calls: initially.map(described).collect() };
         let mut names = Names::default();
         let mut mentioned = 0;
-        for are_sources in [true, false] {
+        // The texts of all sources must be known before a result is split into them.
+        for are_results in [false, true] {
             for (call, described) in calls.iter().zip(&mut values.calls) {
-                if (described.initially == Initially::Source) == are_sources {
-                    described.values = names.of(model.mentions(call), are_sources, oracle)?;
-                    mentioned += size_of_val(&*described.values);
-                    oracle.check_memory(mentioned)?;
+                match (described.initially, are_results) {
+                    (Initially::Source, false) => {
+                        described.values = names.of(model.mentions(call), true, oracle)?;
+                    }
+                    (Initially::Refused, false) => {
+                        if let Some((_, value)) = reported(&model.mentions(call)) {
+                            described.reported = names.of(vec![value.clone()], true, oracle)?.pop();
+                        }
+                        continue;
+                    }
+                    (Initially::Refused | Initially::Idle, true) => {
+                        let mut mentions = model.mentions(call);
+                        // Only the result says where the value belongs.
+                        if described.reported.is_some()
+                            && let Some((at, _)) = reported(&mentions)
+                        {
+                            mentions.remove(at);
+                        }
+                        described.values = names.of(mentions, false, oracle)?;
+                    }
+                    (Initially::Source, true) | (Initially::Idle, false) => continue,
                 }
+                mentioned += size_of_val(&*described.values);
+                oracle.check_memory(mentioned)?;
             }
         }
         let value = |mention| Value { mention, sources: Vec::new(), operations: 0 };
@@ -107,9 +133,11 @@ impl Values {
             oracle.spend(call.values.len())?;
             for &value in &call.values {
                 if last_counted[value].replace(id) != Some(id) {
+                    let is_source =
+                        call.initially == Initially::Source || call.reported == Some(value);
                     let value = &mut self.all[value];
                     value.operations += 1;
-                    value.sources.extend((call.initially == Initially::Source).then_some(id));
+                    value.sources.extend(is_source.then_some(id));
                 }
             }
         }
@@ -133,6 +161,24 @@ impl Values {
             call.shape = shape.finish();
         }
     }
+}
+
+/// Returns the position and the value that a call with these `mentions` reports. A result that only
+/// repeats the argument, as that of a compare-and-set may, reports nothing.
+fn reported(mentions: &[Mention]) -> Option<(usize, &Mention)> {
+    let mut values = mentions.iter().enumerate().filter(|(_, one)| !matches!(one, Mention::Tag(_)));
+    let (at, first) = values.next()?;
+    let rest: Vec<&Mention> = values.map(|(_, mention)| mention).collect();
+    let has_it = |later: &&Mention| match (first, later) {
+        (Mention::Text(part), Mention::Text(text)) if !part.is_empty() => {
+            text.len() > part.len() && text.windows(part.len()).any(|window| window == &**part)
+        }
+        _ => false,
+    };
+    let is_listed = rest.iter().skip(1).any(|later| *later == first);
+    let is_echo =
+        rest.split_at(rest.len() / 2).1.split_first() == Some((&first, &rest[..rest.len() / 2]));
+    (rest.iter().any(has_it) || is_listed && !is_echo).then_some((at, first))
 }
 
 /// Numbers what calls mention.

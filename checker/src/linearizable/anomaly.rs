@@ -47,7 +47,7 @@ pub(super) fn name(
         }
         ClassCall::CompareAndSet { .. } => Anomaly::ImpossibleCas,
         ClassCall::CompareUnequal(_) => Anomaly::SpuriousCasFailure,
-        ClassCall::Remove(value) if model.class()? != Class::Set => of_removal(value, earlier),
+        ClassCall::Remove(value) if model.class()? != Class::Set => of_removal(value, earlier)?,
         ClassCall::Empty | ClassCall::Contains(_, false) => Anomaly::MissingElement,
         ClassCall::Contains(_, true) => Anomaly::UnexpectedElement,
         ClassCall::Total(total) | ClassCall::AddAndTotal(_, total) => of_total(total, earlier)?,
@@ -190,7 +190,9 @@ pub(super) fn of_passed(
     }
 }
 
-fn of_removal<'c>(value: &Value, earlier: impl Iterator<Item = Earlier<'c>>) -> Anomaly {
+/// Names a removal by how often its value was inserted and removed. If those counts fit, they do
+/// not tell a reordering from a loss.
+fn of_removal<'c>(value: &Value, earlier: impl Iterator<Item = Earlier<'c>>) -> Option<Anomaly> {
     let mut insertions = 0;
     let mut removals = 0;
     for other in earlier {
@@ -199,9 +201,8 @@ fn of_removal<'c>(value: &Value, earlier: impl Iterator<Item = Earlier<'c>>) -> 
             usize::from(other.role == ClassCall::Remove(value) && other.completed_at.is_some());
     }
     match insertions {
-        0 => Anomaly::UnexpectedElement,
-        _ if removals > insertions => Anomaly::DuplicateDelivery,
-        _ => Anomaly::OutOfOrderDelivery,
+        0 => Some(Anomaly::UnexpectedElement),
+        _ => (removals > insertions).then_some(Anomaly::DuplicateDelivery),
     }
 }
 

@@ -24,7 +24,7 @@ use super::impasse::{Impasse, Order, Witness, guarded};
 use super::minimal::{Minimal, Prefix};
 use super::reason::{self, Reason, Replayed};
 use super::surviving::{self, Cut};
-use super::{DECLARATION, anomaly};
+use super::{DECLARATION, anomaly, suspects};
 use crate::support::sort::sort_by_numbers;
 use crate::types::class::ClassCall;
 use crate::types::interval::{Completed, Interval};
@@ -90,10 +90,12 @@ pub(crate) fn explain(
         reason.named.push(holder as u32);
     }
     evidence.minimal = minimal;
-    if let Some(claim) = witness.and_then(|witness| witness.claim) {
+    if let Some(claim) = witness.as_ref().and_then(|witness| witness.claim.as_ref()) {
         evidence.operation = intervals[claim.culprit() as usize].operation;
     }
     set_reason(&mut evidence, reason, intervals, key);
+    let possible = catch_unwind(AssertUnwindSafe(|| suspects::possible(&prefix, &evidence)));
+    evidence.suspects = possible.ok().flatten().unwrap_or_default();
     if rests_on_declaration {
         add_premise(&mut evidence);
     }
@@ -139,6 +141,7 @@ fn unexplained(ending: &Ending) -> NonLinearizable {
         headline: String::new(),
         what: String::new(),
         named: Vec::new(),
+        suspects: Vec::new(),
         longest_linearization: Vec::new(),
         omitted_steps: 0,
         state: String::new(),
@@ -263,6 +266,7 @@ pub(super) fn blame_failed_write(
         holds_from_any_start: bad_read.is_some_and(|read| read.holds_from_any_start()),
         ..MinimalHistory::default()
     });
+    evidence.suspects.clear();
     set_reason(evidence, reason, &intervals, key);
     Some(())
 }

@@ -128,7 +128,13 @@ impl<'p> Prefix<'p> {
             Some(found) => {
                 Ok(Minimal { start: found.start, positions: found.positions, is_minimal: true })
             }
-            None => reduced.unwrap_or_else(|| by_rules(self)),
+            // Without a class there are no rules, so they keep everything.
+            None => reduced.unwrap_or_else(|| {
+                by_rules(self).map_err(|why| match meter.check_time() {
+                    Ok(()) => "the search for it gave up".to_owned(),
+                    Err(_) => why,
+                })
+            }),
         }
     }
 
@@ -200,7 +206,7 @@ fn by_rules(whole: &Prefix<'_>) -> Result<Minimal, String> {
     removal.removable[blocked] = false;
     let unremovable = removal.removable.iter().filter(|&&is_removable| !is_removable).count();
     if unremovable > MINIMAL_LIMIT {
-        return Err(format!("{unremovable} of {} operations cannot be removed", prefix.len()));
+        return Err(format!("the search for it gave up with {unremovable} operations left"));
     }
     let weights: Vec<usize> = prefix.iter().map(|interval| weight(model, &interval.call)).collect();
     let (at_least, per_operation) = DECIDED_OPERATIONS;

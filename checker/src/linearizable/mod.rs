@@ -15,7 +15,7 @@
 //! - `linearization` replays every order found before the verdict is `valid`.
 //! - `explain`, `surviving`, `bad_read`, `minimal`, `anomaly` and `reason` build the evidence for
 //!   an invalid partition; `further` looks for other anomalies in it. [`removal`] says which
-//!   operations a counterexample can do without.
+//!   operations a counterexample can do without, and `suspects` which results may be wrong.
 
 mod anomaly;
 mod bad_read;
@@ -33,6 +33,7 @@ mod polynomial;
 mod reason;
 pub mod removal;
 mod surviving;
+mod suspects;
 #[cfg(test)]
 mod testing;
 
@@ -47,6 +48,7 @@ pub use crate::types::interval::{Completed, Interval, interval_of};
 pub(crate) use erased::{AnyModel, Call, Erased, Operations};
 pub use explain::STEPS_LIMIT;
 pub use surviving::CONFIGURATIONS_LIMIT;
+pub use suspects::Recheck;
 #[cfg(test)]
 pub(crate) use testing::{Decision, decide, decide_erased, has_bad_read};
 
@@ -108,7 +110,8 @@ impl Linearizable {
     }
 }
 
-/// Like [`Linearizable::check_operations`], for a model that is borrowed.
+/// Like [`Linearizable::check_operations`], for a model that is borrowed, and knows only these
+/// `operations`. An explanation checks variants of them with `recheck`.
 ///
 /// # Errors
 /// Fails if the model cannot interpret an operation.
@@ -116,8 +119,9 @@ pub fn check_with(
     model: &impl Model,
     operations: &[Operation],
     context: &Context<'_>,
+    recheck: Recheck<'_>,
 ) -> Result<CheckVerdict, ModelError> {
-    verdict_of(model, || operations.to_vec(), context)
+    explained_verdict(model, || operations.to_vec(), context, recheck)
 }
 
 /// Returns whether a store that drops every update could not have given the results of
@@ -134,9 +138,24 @@ pub(crate) fn verdict_of<'h>(
     operations: impl Fn() -> Vec<Operation<'h>>,
     context: &Context<'_>,
 ) -> Result<CheckVerdict, ModelError> {
+    let recheck = |mended: &[Operation], _, context: &Context<'_>| {
+        parts::check_operations(model, mended.to_vec(), context).ok()
+    };
+    explained_verdict(model, operations, context, &recheck)
+}
+
+fn explained_verdict<'h>(
+    model: &dyn AnyModel,
+    operations: impl Fn() -> Vec<Operation<'h>>,
+    context: &Context<'_>,
+    recheck: Recheck<'_>,
+) -> Result<CheckVerdict, ModelError> {
     let mut verdict = parts::check_operations(model, operations(), context)?;
     if verdict.validity == Validity::Invalid {
-        parts::blame_failed_writes(model, operations, &mut verdict);
+        parts::blame_failed_writes(model, &operations, &mut verdict);
+        if suspects::narrow(model, operations, &mut verdict, context, recheck) {
+            parts::restate(&mut verdict);
+        }
     }
     Ok(verdict)
 }

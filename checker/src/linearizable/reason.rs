@@ -250,6 +250,15 @@ impl<'r> Replayed<'r> {
         let precedes = |position: u32| intervals[position as usize].precedes(blocked);
         let name = |position: u32| name(self.prefix, position);
         let mut named = vec![change];
+        if model.class().is_none() && *self.prefix.call(change) == blocked.call {
+            let first = intervals[change as usize].operation;
+            let headline = format!("#{} repeats the result of #{first}", ending.operation);
+            let text = format!(
+                "{} repeats the result of #{first}, which the model no longer allows.",
+                name(ending.blocked)
+            );
+            return Reason { anomaly: Anomaly::ImpossibleResult, key: None, headline, text, named };
+        }
         let next = self.order.get(missed.rank + 1).copied().filter(|&next| precedes(next));
         let why = match next {
             _ if precedes(change) => ", which had completed before it began".to_owned(),

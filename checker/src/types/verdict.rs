@@ -549,8 +549,9 @@ pub struct NonLinearizable {
     /// Index of the completion that ends the shortest non-linearizable prefix. Operations that are
     /// still pending at that point keep their later results.
     pub prefix_end: u64,
-    /// Invocation index of the culprit, whose result is wrong. It completes at `prefix_end`, unless
-    /// only a later result rules out that an operation that timed out explains it.
+    /// Invocation index of the operation that no order explains: the culprit, unless there are
+    /// `suspects`. It completes at `prefix_end`, unless only a later result rules out that an
+    /// operation that timed out explains it.
     pub operation: u64,
     /// A short description, e.g. `#1258 read 4 instead of 1`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -562,6 +563,9 @@ pub struct NonLinearizable {
     /// one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub named: Vec<u64>,
+    /// The operations whose result may be the wrong one. Empty if only that of `operation` is.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub suspects: Vec<MinimalOperation>,
     /// A longest legal order that includes every operation completed before `prefix_end`; only its
     /// last steps if it is long. Crashed operations appear only where needed, and do not count
     /// towards the length. After a truncated search or a polynomial algorithm, it is the longest

@@ -225,7 +225,10 @@ impl RunResult {
             check.validity == verdict.validity
                 && (check.validity != Validity::Valid || [FIXED, SWEEP].contains(&&*check.checker))
         };
-        let deciding = verdict.checks.iter().find(decides);
+        let deciding = labrys_reports::runs::leading_check(verdict)
+            .into_iter()
+            .chain(&verdict.checks)
+            .find(decides);
         let undecided = if verdict.validity == Validity::Invalid {
             verdict.checks.iter().filter_map(UndecidedCheck::of).collect()
         } else {

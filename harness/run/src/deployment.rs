@@ -184,6 +184,7 @@ fn set_up(
             .transpose()?,
         failpoints: schedule.faults.iter().any(|fault| fault.fault.is_failpoint()),
         spare_nodes: config.spare_nodes,
+        failover_time: config.failover_time,
         disk_faults,
         reboots,
         observer_address: testbed.observer_address(),

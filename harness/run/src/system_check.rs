@@ -163,7 +163,7 @@ pub fn serve() -> Result<()> {
                 system.unpacked(&directory.join("system"))?,
                 &workload,
             );
-            let workload = workload.replace("{system}", &system.directory.to_string_lossy());
+            let workload = system.locate(&workload);
             check.try_steps(
                 &system,
                 &Source::load(&workload).map_err(usage)?,

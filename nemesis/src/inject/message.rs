@@ -40,6 +40,9 @@ impl Injector for Message {
             MessageAction::Cut => TrapAction::Reset,
             MessageAction::Kill => TrapAction::Kill,
             MessageAction::Stall => TrapAction::Stop,
+            MessageAction::Error => TrapAction::Error,
+            MessageAction::Close => TrapAction::Close,
+            MessageAction::Late => TrapAction::Late,
         };
         let MessagePoint { is_after, message, skipped } = point.clone();
         let daemon_file = node.daemon()?.directory.join(DAEMON_FILE);
@@ -78,7 +81,11 @@ impl Injector for Message {
             MessageAction::Stall if !is_paused(node, daemon) => {
                 node.signal(daemon, Signal::Continue).map(drop)
             }
-            MessageAction::Stall | MessageAction::Cut => Ok(()),
+            MessageAction::Stall
+            | MessageAction::Cut
+            | MessageAction::Error
+            | MessageAction::Close
+            | MessageAction::Late => Ok(()),
         }
     }
 

@@ -29,9 +29,20 @@
       details.open = open[number] ?? details.open;
     });
     old.replaceWith(main);
+    dropDeadLinks();
     document.title = page.title;
     Dom.status.updates = String(Number(Dom.status.updates || 0) + 1);
   }
 
+  /** The explanations link to a timeline and to logs, which only the report has. */
+  function dropDeadLinks() {
+    for (const link of document.querySelectorAll('a[href^="#"]')) {
+      if (document.getElementById(link.getAttribute("href").slice(1))) continue;
+      if (link.classList.contains("show")) link.remove();
+      else link.removeAttribute("href");
+    }
+  }
+
+  dropDeadLinks();
   setTimeout(refresh, INTERVAL_MS);
 })();

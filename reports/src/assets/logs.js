@@ -58,6 +58,12 @@ const Logs = (() => {
       return element("fieldset", {}, element("legend", { class: "unseen" }, "source"), ...names.map(checkbox));
     }
 
+    /** @param {string} text */
+    search(text) {
+      this.query.value = text;
+      this.filter();
+    }
+
     filter() {
       const wanted = this.query.value.trim().toLowerCase();
       this.matching = this.lines.filter((line) => !this.hidden.has(line.source) && line.lower.includes(wanted));

@@ -47,6 +47,7 @@
       this.overview = new Strip.Overview(this.strip, data);
       const logs = document.getElementById("log-viewer");
       this.logs = logs && new Logs.LogViewer(data.logs, logs, (time) => this.centre(time));
+      this.logs?.query.addEventListener("input", () => this.draw());
       this.listen();
       this.resize();
     }
@@ -548,6 +549,7 @@
         "hide-functions": [...view.filter.hiddenFunctions].join("_"),
         "hide-outcomes": [...view.filter.hiddenOutcomes].join("_"),
         search: this.query.value,
+        "search-logs": this.logs?.query.value ?? "",
         op: view.selected >= 0 ? String(data.index[view.selected]) : "",
         time: view.axis.stretched ? "stretched" : "",
         scroll: this.scroller.scrollTop > 0 ? String(Math.round(this.scroller.scrollTop)) : "",
@@ -630,6 +632,7 @@
       view.filter.key = this.findKey(given.get("key"));
       view.filter.byNode = given.get("group") === "node";
       this.query.value = given.get("search") || "";
+      this.logs?.search(given.get("search-logs") || "");
       this.setViolation(violation?.window ? violation : null);
       this.refilter(given.get("time") === "stretched");
       const selected = given.has("op") ? Columns.byIndex(data, Number(given.get("op"))) : -1;

@@ -7,7 +7,7 @@ use labrys_checker::verdict::Validity;
 use labrys_sanitize::text;
 use maud::{Html, html};
 
-use crate::describe::{count, display_name, listed, plural, shortened};
+use crate::describe::{count, display_name, listed, noun, plural, shortened};
 use crate::facts::Facts;
 use crate::faults::effects;
 use crate::summary::{self, milliseconds};
@@ -158,26 +158,25 @@ pub(crate) fn overview(facts: &Facts<'_>) -> Html {
         ul.tiles {
             (tile(
                 &count(ok + fail + info),
-                "operations",
+                &noun(ok + fail + info, "operation"),
                 &format!("{} ok, {} fail, {} info", count(ok), count(fail), count(info)),
             ))
             (tile(
                 &count(facts.whole_faults().len()),
-                "faults",
+                &noun(facts.whole_faults().len(), "fault"),
                 &effects(&facts.whole_faults()).unwrap_or_default(),
             ))
             @if let Some(last) = facts.nodes.successors(&facts.leaders).last() {
-                (tile(
-                    &count(facts.nodes.leader_changes(&facts.leaders).len()),
-                    "leader changes",
-                    &format!("last to {}", last.node),
-                ))
+                @let changes = facts.nodes.leader_changes(&facts.leaders).len();
+                @let detail = format!("last to {}", last.node);
+                (tile(&count(changes), &noun(changes, "leader change"), &detail))
             }
             @if let Some(ms) = recovery_ms {
                 (tile(&milliseconds(ms), "to recover", "after the last fault"))
             }
             @if !checks.is_empty() {
-                (tile(&count(passed), "checks passed", &format!("of {}", checks.len())))
+                @let label = noun(passed, "check") + " passed";
+                (tile(&count(passed), &label, &format!("of {}", checks.len())))
             }
         }
         ul.coverage { @for line in lines { li { (line) } } }

@@ -4,7 +4,7 @@
 use labrys_checker::verdict::Validity;
 use maud::{Html, html};
 
-use crate::describe::{count, listed, shortened};
+use crate::describe::{count, listed, noun, shortened};
 use crate::facts::Facts;
 use crate::logs::Logs;
 use crate::page::{document, explanation, head, sections};
@@ -71,7 +71,8 @@ fn tiles(facts: &Facts<'_>) -> Html {
                 "ok",
                 &format!("{} fail, {} info or in flight", count(fail), count(info)),
             ))
-            (head::tile(&faults.len().to_string(), "active faults", &listed(&faults, 20)))
+            @let label = noun(faults.len(), "active fault");
+            (head::tile(&faults.len().to_string(), &label, &listed(&faults, 20)))
         }
         dl.pairs.states {
             @for node in &facts.nodes.list {

@@ -6,7 +6,7 @@ mod index;
 mod live;
 
 use labrys_checker::coverage::OutageTable;
-use labrys_checker::verdict::{Validity, Verdict};
+use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
 use serde::{Deserialize, Serialize};
 
 pub use self::groups::{Group, groups};
@@ -93,6 +93,12 @@ pub fn with_link_to_index(mut start: Vec<u8>) -> Vec<u8> {
         start.splice(end..end, *br#"<a href="/">All runs</a>"#);
     }
     start
+}
+
+/// Returns the invalid check that the page of a run leads with.
+#[must_use]
+pub fn leading_check(verdict: &Verdict) -> Option<&CheckVerdict> {
+    crate::proof::leading(verdict).map(|(check, _)| check)
 }
 
 /// Returns the name of the first anomaly in a verdict, or an empty string unless the verdict is

@@ -183,7 +183,8 @@ impl<'a> Subject<'a> {
         let call = |shown| {
             let period_ns = self.period_of(shown);
             let operation = &self.facts.operations[shown.position];
-            let reply = if operation.is_unknown() { None } else { reply_in(steps, &period_ns) };
+            let node = self.facts.nodes.serving(shown.position).map(|node| &*node.name);
+            let reply = reply_in(steps, &period_ns, node).filter(|_| !operation.is_unknown());
             Call { shown, operation, period_ns, reply }
         };
         let selector = Selector {
@@ -286,8 +287,12 @@ fn event(time_ns: u64, node: &str, what: String) -> StoryStep {
 
 /// Returns the reply to the operation with this period: the last message on the connection whose
 /// exchange fits the period best. A request follows its invocation at once, whereas a reply has to
-/// travel, so the start counts for more.
-fn reply_in<'a>(steps: &'a [StoryStep], period_ns: &RangeInclusive<u64>) -> Option<&'a StoryStep> {
+/// travel, so the start counts for more. If the history names a `node`, the reply is from there.
+fn reply_in<'a>(
+    steps: &'a [StoryStep],
+    period_ns: &RangeInclusive<u64>,
+    node: Option<&str>,
+) -> Option<&'a StoryStep> {
     let mut asked_ns = BTreeMap::new();
     let mut replies = Vec::new();
     let widened_ns = period_ns.start().saturating_sub(SKEW_NS)..=*period_ns.end();
@@ -295,7 +300,9 @@ fn reply_in<'a>(steps: &'a [StoryStep], period_ns: &RangeInclusive<u64>) -> Opti
         let StepKind::Message { client: Some(client), .. } = step.kind else { continue };
         if step.node == CLIENTS {
             asked_ns.entry(client).or_insert(step.time_ns);
-        } else if let Some(asked_ns) = asked_ns.get(&client) {
+        } else if let Some(asked_ns) = asked_ns.get(&client)
+            && node.is_none_or(|node| node == crate::describe::display_name(&step.node))
+        {
             let start_ns = asked_ns.abs_diff(*period_ns.start());
             let end_ns = period_ns.end() - step.time_ns;
             if start_ns.min(end_ns) < MATCH_TOLERANCE_NS {

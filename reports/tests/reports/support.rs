@@ -268,6 +268,7 @@ pub fn hostile_run() -> (History, Verdict, RunDescription) {
         headline: String::new(),
         what: hostile_text.clone(),
         named: vec![0, 77],
+        suspects: Vec::new(),
         prefix_end: 1,
         operation: 0,
         omitted_steps: 0,

@@ -50,6 +50,8 @@ impl<M: Model> Checker<'_, M> {
                 &adapter,
                 &recorded.history.operations(),
                 &Context { budget, ..Context::default() },
+                // Only the user knows how to take the result out of an operation.
+                &|_, _, _| None,
             )
         });
         let verdict = Verdict::of(vec![checked.map_err(std::io::Error::other)?]);

@@ -32,6 +32,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         stalls: None,
         online_checker: None,
         caches: Default::default(),
+        copied: Vec::new(),
         busy_loops: None,
         trace: format!("{directory}.trace").into(),
         spin_limit: std::time::Duration::from_secs(2),

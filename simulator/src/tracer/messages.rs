@@ -12,7 +12,9 @@ use rustc_hash::FxHashMap;
 use super::clock::SECOND;
 use super::sys::Tid;
 use crate::control::{Trap, TrapAction};
-use crate::message::{Message, SAME_MESSAGE_NS, has_words, kind_of, matches};
+use crate::message::{
+    Message, REQUEST_MARK, SAME_MESSAGE_NS, has_words, http_method, kind_of, matches,
+};
 
 /// The number of kinds at which the tables are cleared. It bounds memory if payloads look like
 /// words, so that each message is of a new kind.
@@ -60,12 +62,14 @@ impl Messages {
         let connection = if is_request { [from, to] } else { [to, from] };
         let kind = kind_of(bytes);
         let mut request = None;
+        let mut begins_request = false;
         if is_request {
             // The first part that has words stands for the whole request.
             let is_later_part = self.unanswered.get(&connection).is_some_and(|(first, sent_ns)| {
                 has_words(first) && now_ns - sent_ns < SAME_MESSAGE_NS
             });
-            if !is_later_part {
+            begins_request = !is_later_part;
+            if begins_request {
                 self.unanswered.insert(connection, (kind.clone(), now_ns));
             }
         } else {
@@ -78,6 +82,7 @@ impl Messages {
             request,
             connection,
             is_request,
+            is_http: is_request && http_method(bytes).is_some(),
             time_ns: now_ns,
             disk_writes: self.disk_writes.get(connection[1].ip()).copied().unwrap_or(0),
         };
@@ -101,7 +106,8 @@ impl Messages {
                 self.logged_ns.entry((*from.ip(), message.clone())).or_insert(now_ns - SECOND);
             if now_ns - *logged_ns >= SECOND {
                 *logged_ns = now_ns;
-                writeln!(File::options().append(true).open(log)?, "{message}")?;
+                let mark = if begins_request { REQUEST_MARK } else { "" };
+                writeln!(File::options().append(true).open(log)?, "{message}{mark}")?;
             }
         }
         let mut reached = Vec::new();

@@ -322,6 +322,9 @@ fn mount_file_systems(config: &Config, views: &Views) -> io::Result<()> {
     let trees =
         trees.filter(|tree| !matches!(tree, Err(Errno::NOENT))).collect::<Result<Vec<_>, _>>()?;
 
+    let originals = config.copied.iter().filter_map(|path| Some((path, File::open(path).ok()?)));
+    let originals: Vec<_> = originals.collect();
+
     let flags = MountFlags::NOSUID | MountFlags::NODEV;
     mount("proc", "/proc", "proc", flags | MountFlags::NOEXEC, None)?;
     for directory in REPLACED.into_iter().filter(|directory| Path::new(directory).is_dir()) {
@@ -336,6 +339,11 @@ fn mount_file_systems(config: &Config, views: &Views) -> io::Result<()> {
             File::create(path)?;
         }
         move_mount(tree, "", CWD, path, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)?;
+    }
+    // A mount may show one already.
+    for (path, original) in originals.iter().filter(|(path, _)| !path.exists()) {
+        path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        std::fs::copy(link_of(original), path)?;
     }
     views.links.iter().try_for_each(|(inside, real)| std::os::unix::fs::symlink(real, inside))?;
     if let Some(here) = &config.here {

@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::builder::PossibleValuesParser;
+use labrys_catalog::description::{DRIVERS, Driver};
 use labrys_catalog::system::{System, find_program, find_programs};
 use labrys_catalog::{compose, load};
 use labrys_config::files::write_file;
@@ -58,6 +60,14 @@ enum Command {
         /// Built-in system to copy, or Compose file to translate
         #[arg(long, value_name = "NAME|FILE", default_value = "example")]
         from: String,
+        /// Write only a description, with the built-in client of this protocol
+        #[arg(
+            long,
+            value_name = "PROTOCOL",
+            conflicts_with = "from",
+            value_parser = PossibleValuesParser::new(DRIVERS.iter().map(|driver| driver.name))
+        )]
+        client: Option<String>,
     },
     /// Check a description: start the system, use it, kill a node, isolate one, and replay a
     /// simulated run
@@ -163,10 +173,11 @@ pub fn run(arguments: Arguments) -> Outcome {
         Command::New { directory, .. } if directory.exists() => Err(Failure::usage(
             anyhow::anyhow!("{} exists. Use a new directory", directory.display()),
         )),
-        Command::New { directory, from } if labrys_checker::is_path(&from) => {
+        Command::New { directory, client: Some(protocol), .. } => sketch(&protocol, &directory),
+        Command::New { directory, from, .. } if labrys_checker::is_path(&from) => {
             translate(Path::new(&from), &directory)
         }
-        Command::New { directory, from } => copy(&from, &directory),
+        Command::New { directory, from, .. } => copy(&from, &directory),
         Command::Check(arguments) => check(arguments),
     }
 }
@@ -250,6 +261,31 @@ fn copy(name: &str, directory: &Path) -> Outcome {
         println!("{}", path.display());
     }
     println!("\nEdit these files, then run: labrys system check {}", shell::path(directory));
+    Ok(0)
+}
+
+fn sketch(protocol: &str, directory: &Path) -> Outcome {
+    let driver = Driver::named(protocol).expect("clap has checked the name");
+    let description = format!(
+        r#"client = "{protocol}"
+port = {}
+# Remove those that your server does not support.
+workloads = {:?}
+start = ["my-server", "--data={{data}}", "--listen={{address}}:{{port}}", "--peers={{peers}}"]
+lists.peers.each = "{{address}}:{{port}}"
+
+# If the server refuses root:
+# user = "nobody"
+# If it wants a password or TLS:
+# login = {{ user = "labrys", password = "my-password", ca = "ca.pem" }}
+"#,
+        driver.port, driver.workloads
+    );
+    let path = directory.join(labrys_catalog::embedded::DESCRIPTION);
+    write_file(&path, description)?;
+    let directory = shell::path(directory);
+    println!("{}\n\nEdit `start`, then run:", path.display());
+    println!("  labrys system install {directory}\n  labrys system check {directory}");
     Ok(0)
 }
 

@@ -66,7 +66,7 @@ fn listed(summary: &str, mark: &str) -> BTreeSet<u64> {
 }
 
 /// Checks that a summary marks `culprit` as the only culprit, or as one of several candidates.
-fn expect_culprit(summary: &str, culprit: u64) -> Result<(), String> {
+pub fn expect_culprit(summary: &str, culprit: u64) -> Result<(), String> {
     let culprits = listed(summary, "← culprit");
     let candidates = listed(summary, "← candidate");
     if culprits == [culprit].into() || (culprits.is_empty() && candidates.contains(&culprit)) {

@@ -126,8 +126,9 @@ fn other_faults() {
         assert!(matches!(reply, Err(Error::Failed(_) | Error::Timeout(_))), "{reply:?}");
         cut.end()?;
         let delay = FaultKind::Network(Link { delay_ms: 5, ..Link::default() });
-        cluster.begin(delay.on(one))?;
+        let delay = cluster.begin(delay.on(one))?;
         assert_eq!(cluster.run_on(one, &ping)?, "PONG\n");
+        delay.end()?;
         cluster.kill(one)?.end()?;
         assert_eq!(ask(one, "GET k"), "v");
         cluster.wipe(one)?.end()?;

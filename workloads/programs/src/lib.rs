@@ -27,11 +27,12 @@ pub use process::{Program, ProgramError};
 pub use workload::Session;
 
 /// The files of the Python package `labrys`, for client programs on machines without the wheel.
-pub const PYTHON_PACKAGE: [(&str, &str); 12] = [
+pub const PYTHON_PACKAGE: [(&str, &str); 13] = [
     ("__init__.py", include_str!("../../../sdk/python/labrys/__init__.py")),
     ("checking.py", include_str!("../../../sdk/python/labrys/checking.py")),
     ("clients.py", include_str!("../../../sdk/python/labrys/clients.py")),
     ("cluster.py", include_str!("../../../sdk/python/labrys/cluster.py")),
+    ("drivers.py", include_str!("../../../sdk/python/labrys/drivers.py")),
     ("faults.py", include_str!("../../../sdk/python/labrys/faults.py")),
     ("parts.py", include_str!("../../../sdk/python/labrys/parts.py")),
     ("program.py", process::PYTHON_HOST),

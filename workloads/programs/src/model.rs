@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use labrys_checker::linearizable::{self, check_with};
 use labrys_checker::model::{Independence, Mention};
-use labrys_checker::verdict::CheckVerdict;
+use labrys_checker::verdict::{CheckVerdict, Validity};
 use labrys_checker::{Budget, Context, Linearizable, Meaning, Model, ModelError};
 use labrys_history::{EventKind, Operation, Value};
 use rustc_hash::FxHashMap;
@@ -88,26 +88,7 @@ fn check_until_stopped(
 ) -> Result<CheckVerdict, Stop> {
     let started = Instant::now();
     let mut model = ProgramModel::new(program, operations, context.budget)?;
-    let run = |model: &ProgramModel| {
-        check_with(model, operations, context).map_err(|error| Failure::from(error.to_string()))
-    };
-    let mut verdict = run(&model)?;
-    loop {
-        let has_branched = model.has_branched.load(Ordering::Relaxed);
-        if model.has_died_speculating.load(Ordering::Relaxed) {
-            let deaths = model.deaths + 1;
-            model =
-                ProgramModel { deaths, ..ProgramModel::new(program, operations, context.budget)? };
-        } else if has_branched && model.calls.iter().any(|call| call.is_read_only) {
-            // The model turned out to be nondeterministic, so the search's states are sets of model
-            // states. A read leaves each model state unchanged, but can rule some out and so shrink
-            // the set. Search again, without treating any call as read-only.
-            model.calls.iter_mut().for_each(|call| call.is_read_only = false);
-        } else {
-            break;
-        }
-        verdict = run(&model)?;
-    }
+    let mut verdict = search(&mut model, operations, context)?;
     if program.hello.recheck != Some(false) {
         let time = started.elapsed() / RECHECK_TIME_DIVISOR;
         for server in 0..model.servers.len() {
@@ -124,6 +105,57 @@ fn check_until_stopped(
     model.stop.into_inner().map_or(Ok(verdict), Err)
 }
 
+/// Searches, and begins again whenever the program turns out to need other treatment.
+fn search<'p, 'h>(
+    model: &mut ProgramModel<'p, 'h>,
+    operations: &[Operation<'h>],
+    context: &Context<'p>,
+) -> Result<CheckVerdict, Stop> {
+    let program = model.program;
+    loop {
+        let recheck = |mended: &[Operation], changed, context: &Context<'_>| {
+            check_mended(model, mended, changed, context)
+        };
+        let verdict = check_with(model, operations, context, &recheck)
+            .map_err(|error| Failure::from(error.to_string()))?;
+        let has_branched = model.has_branched.load(Ordering::Relaxed);
+        if model.has_died_speculating.load(Ordering::Relaxed) {
+            let deaths = model.deaths + 1;
+            *model =
+                ProgramModel { deaths, ..ProgramModel::new(program, operations, context.budget)? };
+        } else if has_branched && model.calls.iter().any(|call| call.is_read_only) {
+            // The model turned out to be nondeterministic, so the search's states are sets of model
+            // states. A read leaves each model state unchanged, but can rule some out and so shrink
+            // the set. Search again, without treating any call as read-only.
+            model.calls.iter_mut().for_each(|call| call.is_read_only = false);
+        } else {
+            return Ok(verdict);
+        }
+    }
+}
+
+/// See [`linearizable::Recheck`]. It takes a new process, because the program may fail on an
+/// operation without a result, and that must not affect the verdict on the `original` history.
+fn check_mended(
+    original: &ProgramModel,
+    operations: &[Operation],
+    changed: u64,
+    context: &Context<'_>,
+) -> Option<CheckVerdict> {
+    let mut model = ProgramModel::new(original.program, operations, context.budget).ok()?;
+    let verdict = search(&mut model, operations, context).ok()?;
+    model.expect_running().ok()?;
+    let Call { operation, was_accepted, .. } = &model.calls[*model.call_of.get(&changed)? as usize];
+    let changes = |other: &Call| {
+        other.operation.f() == operation.f() && other.has_changed_state.load(Ordering::Relaxed)
+    };
+    // A model that refuses every update without a result cannot say what it might have done.
+    let is_telling = verdict.validity == Validity::Valid
+        || was_accepted.load(Ordering::Relaxed)
+        || !original.calls.iter().any(changes);
+    is_telling.then_some(verdict)
+}
+
 /// A class of operations that the program cannot tell apart.
 struct Call<'h> {
     /// The first operation of the class. Its ID represents the whole class in the protocol.
@@ -135,6 +167,7 @@ struct Call<'h> {
     partition: usize,
     /// Whether the search has taken this call in some state.
     was_accepted: AtomicBool,
+    has_changed_state: AtomicBool,
 }
 
 #[derive(Default)]
@@ -208,6 +241,7 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
                         values: None,
                         partition: 0,
                         was_accepted: AtomicBool::new(false),
+                        has_changed_state: AtomicBool::new(false),
                     });
                     calls.len() as u32 - 1
                 },
@@ -321,6 +355,9 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
         let is_optional =
             self.calls[call as usize].operation.completion().kind() == EventKind::Info;
         let drops_unchanged = is_optional && steps().any(|(from, to)| from != to);
+        if steps().any(|(from, to)| from != to) {
+            self.calls[call as usize].has_changed_state.store(true, Ordering::Relaxed);
+        }
         let kept = steps().filter(|(from, to)| !drops_unchanged || from != to);
         sorted(kept.map(|(_, to)| to).collect())
     }

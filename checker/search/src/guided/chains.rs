@@ -75,7 +75,9 @@ pub(super) fn listed_before(
         if list.len() > REPLAYED_LIMIT {
             return Some(None);
         }
-        let mut calls: Vec<CallId> = list.iter().map(|&op| ops[op].call).chain([*result]).collect();
+        let mut calls: Vec<CallId> = list.iter().map(|&op| ops[op].call).collect();
+        // An update that reports its result is in its own list.
+        calls.extend((!calls.contains(result)).then_some(*result));
         let listed = oracle.replay(calls.iter().copied());
         calls.swap(list.len() - 2, list.len() - 1);
         let swapped = oracle.replay(calls.into_iter());

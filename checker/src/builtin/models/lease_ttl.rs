@@ -114,8 +114,8 @@ struct KeyState {
     leases: BTreeMap<i64, LeaseState>,
     /// Leases that the key may have been put with. Only the first two are kept.
     put_with: Vec<i64>,
-    /// Completion time of the first successful put.
-    put_ns: Option<u64>,
+    /// The first put to succeed.
+    put: Option<Span>,
     /// Reads that returned nil.
     nil_reads: Vec<Span>,
     /// Reads that returned one of `put_values`. Any other value is older than the history, or a
@@ -171,8 +171,9 @@ impl KeyState {
             }
             if let Some(span) = Span::of(operation)
                 && is_ok
+                && self.put.is_none_or(|first| span.to_ns < first.to_ns)
             {
-                lower_to(&mut self.put_ns, span.to_ns);
+                self.put = Some(span);
             }
         }
         let state = self.leases.entry(lease).or_default();
@@ -198,7 +199,7 @@ impl KeyState {
         let unknown = state.unknown.iter().map(|span| (*span, "was reported as unknown"));
         let is_its_key = self.sole_lease() == Some(lease);
         let put_before =
-            |read: &&Span| is_its_key && self.put_ns.is_some_and(|put_ns| put_ns < read.from_ns);
+            |read: &&Span| is_its_key && self.put.is_some_and(|put| put.to_ns < read.from_ns);
         let nil_reads =
             self.nil_reads.iter().filter(put_before).map(|span| (*span, "had lost its key"));
         let mut ends: Vec<(Span, &'static str)> = unknown.chain(nil_reads).collect();
@@ -257,7 +258,7 @@ fn early_expiry(
 ) -> Option<Broken> {
     let ttl_ns = state.ttl_ns.or(key.requested_ttl_ns)?;
     let mut promises = state.promises.clone();
-    if state.ttl_ns.is_none() && key.put_ns.is_some() && key.sole_lease() == Some(lease) {
+    if state.ttl_ns.is_none() && key.put.is_some() && key.sole_lease() == Some(lease) {
         promises.extend(&key.unknown_grants);
     }
     promises.sort_unstable();
@@ -278,11 +279,12 @@ fn early_expiry(
                 milliseconds(passed_ns),
                 milliseconds(ttl_ns)
             );
-            return Some(Broken::new(
-                Anomaly::EarlyExpiry,
-                what,
-                [promise.events, end.events].concat(),
-            ));
+            // Without the grant and the put, it would be right to find nothing.
+            let grant = promises.first().copied().filter(|grant| *grant != promise);
+            let put = key.put.filter(|_| key.nil_reads.contains(&end));
+            let context = grant.into_iter().chain(put).map(|span| span.events[0]).collect();
+            let events = [promise.events, end.events].concat();
+            return Some(Broken { context, ..Broken::new(Anomaly::EarlyExpiry, what, events) });
         }
     }
     None

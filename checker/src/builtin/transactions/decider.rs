@@ -40,11 +40,6 @@ use super::sequence::Effort;
 use super::{DataModel, Isolation, Order, explain, real_time, sequence, within};
 use crate::types::verdict::{Anomaly, Evidence, InvolvedTransaction, IsolationAnomaly};
 
-/// The greedy search rescans all indeterminate transactions at every step. If there are more of
-/// them than this, the fast path (`has_real_time_order`) is skipped, so that it cannot use up the
-/// time needed to find a contradiction.
-const MAX_INDETERMINATE: usize = 1 << 9;
-
 /// A level's visibility axiom: what each transaction T must see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Axiom {
@@ -285,11 +280,6 @@ impl AxiomCheck<'_> {
     /// time.
     fn has_real_time_order(&self, transactions: &Transactions<'_>) -> Result<bool, Exhausted> {
         let accesses = &accesses(transactions, None, Order::Realtime);
-        let are_unknown =
-            (0..accesses.operation_count()).filter(|operation| !accesses.is_known(*operation));
-        if are_unknown.count() > MAX_INDETERMINATE {
-            return Ok(false);
-        }
         let moments = transactions.moments(transactions.with_effect());
         let found =
             real_time::constraints(accesses, &moments, self.meter).and_then(|constraints| {

@@ -2,7 +2,7 @@
 //! read. If the level requires real-time order, an operation that completed before another one was
 //! invoked comes first.
 //!
-//! The problem is NP-complete. A greedy depth-first search runs first, and takes O(n · sessions) if
+//! The problem is NP-complete. A greedy depth-first search runs first, and takes O(n · concurrency) if
 //! it needs no backtracking, as is usual when timestamps reflect the commit order. It builds the
 //! order by *placing* one operation after another. Which operations may come next depends only on
 //! the set of placed operations, not on their order, because a value is overwritten only after all
@@ -19,6 +19,8 @@
 //! operations ([`Accesses::split`]). Under snapshot isolation, transactions that write the same key
 //! do not overlap: the first operation claims the keys that the second will write.
 
+use std::collections::BTreeSet;
+
 use labrys_search::budget::{Account, Exhausted, Meter, Pace};
 use rustc_hash::FxHashSet;
 
@@ -34,6 +36,8 @@ const DEAD_ENDS_BEFORE_DEADLOCK_TEST: usize = 16;
 /// The greedy search gives up after this many dead ends without progress, plus one for every 64
 /// operations.
 const MAX_DEAD_ENDS: usize = 256;
+/// The test for a deadlock looks two operations ahead for each session, but no further than this.
+const MAX_LOOKAHEAD: usize = 512;
 
 /// Returns whether an order exists that also satisfies `constraints`.
 ///
@@ -103,6 +107,11 @@ fn precedence(accesses: &Accesses, constraints: &[Constraint]) -> Graph {
     edges.into_graph()
 }
 
+/// An indeterminate operation that wrote nothing needs no place.
+fn is_required(accesses: &Accesses, operation: u32) -> bool {
+    accesses.is_known(operation) || !accesses.writes(operation).is_empty()
+}
+
 fn pairs(graph: &Graph) -> impl Iterator<Item = (u32, u32)> {
     (0..graph.nodes()).flat_map(|from| graph.edges_of(from).iter().map(move |edge| (from, edge.to)))
 }
@@ -140,9 +149,8 @@ fn verify(
             }
         }
     }
-    let is_required =
-        |operation: &u32| accesses.is_known(*operation) || !accesses.writes(*operation).is_empty();
-    let mut required = (0..accesses.operation_count()).filter(is_required);
+    let mut required =
+        (0..accesses.operation_count()).filter(|&operation| is_required(accesses, operation));
     require(
         required.all(|operation| positions[operation as usize] != NONE),
         "no operation is missing",
@@ -165,7 +173,7 @@ fn search(
     let mut pace = Pace::new(meter);
     let mut account = Account::open(meter);
     let mut failed: FxHashSet<Box<[u32]>> = FxHashSet::default();
-    let bytes_of_set = size_of_val(&*order.heads) + 2 * size_of::<Box<[u32]>>();
+    let mut failed_bytes = 0;
     // The choice points: the length of the prefix, and the untried next operations.
     let mut choices: Vec<(usize, Vec<u32>)> = Vec::new();
     // The longest prefix so far, and the number of dead ends before it was found.
@@ -180,7 +188,7 @@ fn search(
         if order.placed.len() == order.number {
             return Ok(Some(order.placed));
         }
-        let has_failed = failed.contains(&*order.heads);
+        let has_failed = failed.contains(&order.key());
         choices.push((order.placed.len(), if has_failed { Vec::new() } else { order.next(ends) }));
         let next = loop {
             let Some((placed, untried)) = choices.last_mut() else { return Ok(None) };
@@ -192,11 +200,13 @@ fn search(
                 break operation;
             }
             choices.pop();
-            failed.insert(order.heads.clone().into_boxed_slice());
+            let key = order.key();
+            failed_bytes += size_of_val(&*key) + 2 * size_of_val(&key);
+            failed.insert(key);
             if failed.len() - failed_before.min(order.number) > dead_ends {
                 return Err(Exhausted::Steps);
             }
-            account.set(failed.len() * bytes_of_set)?;
+            account.set(failed_bytes)?;
         };
         order.place(next);
     }
@@ -205,14 +215,10 @@ fn search(
 /// A prefix of an order.
 struct Order<'a> {
     accesses: &'a Accesses,
-    /// Sequences of operations that must be placed in order: one for each session, and one for each
-    /// indeterminate write by itself.
-    chains: Vec<Vec<u32>>,
-    /// The chain of each operation.
-    chain_of: Vec<u32>,
-    /// The number of placed operations in each chain.
-    heads: Vec<u32>,
-    /// Total number of operations in the chains.
+    /// The unplaced operations whose predecessors are all placed. Only these are looked at, so
+    /// sessions that have ended or not yet begun cost nothing.
+    unblocked: BTreeSet<u32>,
+    /// The number of operations that must be placed.
     number: usize,
     /// See [`precedence`].
     successors: &'a Graph,
@@ -233,13 +239,9 @@ struct Order<'a> {
 impl<'a> Order<'a> {
     fn new(accesses: &'a Accesses, successors: &'a Graph, is_exclusive: bool) -> Order<'a> {
         let number = accesses.operation_count();
-        let mut chains = accesses.sessions.clone();
         let mut readers = vec![0; accesses.number_of_writes()];
         let mut waiting = vec![0; accesses.keys];
         for operation in 0..number {
-            if !accesses.is_known(operation) && !accesses.writes(operation).is_empty() {
-                chains.push(vec![operation]);
-            }
             for read in accesses.reads(operation) {
                 if read.writer == INITIAL {
                     waiting[read.key as usize] += 1;
@@ -249,19 +251,14 @@ impl<'a> Order<'a> {
             }
         }
         let mut missing = vec![0; number as usize];
-        let mut chain_of = vec![NONE; number as usize];
         for operation in 0..number {
             successors.edges_of(operation).iter().for_each(|edge| missing[edge.to as usize] += 1);
         }
-        for (chain, operations) in (0..).zip(&chains) {
-            operations.iter().for_each(|operation| chain_of[*operation as usize] = chain);
-        }
+        let required = || (0..number).filter(|&operation| is_required(accesses, operation));
         Order {
             accesses,
-            chain_of,
-            heads: vec![0; chains.len()],
-            number: chains.iter().map(Vec::len).sum(),
-            chains,
+            unblocked: required().filter(|&operation| missing[operation as usize] == 0).collect(),
+            number: required().count(),
             successors,
             missing,
             readers,
@@ -272,10 +269,31 @@ impl<'a> Order<'a> {
         }
     }
 
-    /// Returns a chain's next operation if it can be placed now. A key that is marked in `open` may
-    /// be overwritten even if its current value has unplaced readers.
-    fn ready(&self, chain: usize, open: &[bool]) -> Option<u32> {
-        let operation = *self.chains[chain].get(self.heads[chain] as usize)?;
+    /// Returns what identifies the set of placed operations: all others follow an unblocked one.
+    fn key(&self) -> Box<[u32]> {
+        self.unblocked.iter().copied().collect()
+    }
+
+    /// Returns the first unblocked operation that is `wanted`, beginning at `start` and wrapping
+    /// around.
+    fn find_from(
+        &self,
+        start: u32,
+        pace: &mut Pace<'_>,
+        wanted: impl Fn(u32) -> bool,
+    ) -> Result<Option<u32>, Exhausted> {
+        for &operation in self.unblocked.range(start..).chain(self.unblocked.range(..start)) {
+            pace.work(1)?;
+            if wanted(operation) {
+                return Ok(Some(operation));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns whether an unblocked operation can be placed now. A key that is in `open` may be
+    /// overwritten even if its current value has unplaced readers.
+    fn is_ready(&self, operation: u32, open: &[bool]) -> bool {
         let own =
             |key: u32| self.accesses.reads(operation).iter().filter(|read| read.key == key).count();
         // No other operation still needs the value that it overwrites.
@@ -287,10 +305,8 @@ impl<'a> Order<'a> {
             let by = self.claimed_by[*key as usize];
             by == NONE || by + 1 == operation
         };
-        let is_ready = self.missing[operation as usize] == 0
-            && self.accesses.writes(operation).iter().all(replaces)
-            && self.claims(operation).iter().all(is_free);
-        is_ready.then_some(operation)
+        self.accesses.writes(operation).iter().all(replaces)
+            && self.claims(operation).iter().all(is_free)
     }
 
     /// Returns the keys that an operation, or its transaction, writes.
@@ -306,7 +322,7 @@ impl<'a> Order<'a> {
         }
         // An indeterminate transaction has only its second operation.
         let first = operation & !1;
-        let is_claimed = (operation == first) != is_undone && self.chain_of[first as usize] != NONE;
+        let is_claimed = (operation == first) != is_undone && is_required(self.accesses, first);
         for &key in self.claims(operation) {
             self.claimed_by[key as usize] = if is_claimed { first } else { NONE };
         }
@@ -314,7 +330,8 @@ impl<'a> Order<'a> {
 
     /// Returns the operations that can be placed now, latest completion first.
     fn next(&self, ends: &[u64]) -> Vec<u32> {
-        let ready = (0..self.chains.len()).filter_map(|chain| self.ready(chain, &[]));
+        let ready =
+            self.unblocked.iter().copied().filter(|&operation| self.is_ready(operation, &[]));
         let mut ready: Vec<(u64, u32)> =
             ready.map(|operation| (ends[operation as usize], operation)).collect();
         ready.sort_unstable();
@@ -338,20 +355,12 @@ impl<'a> Order<'a> {
 
     /// Places safe operations until none is ready.
     fn place_safe(&mut self, pace: &mut Pace<'_>) -> Result<(), Exhausted> {
-        let mut chain = 0;
-        let mut unchanged = 0;
-        while unchanged < self.chains.len() {
-            pace.work(1)?;
-            match self.ready(chain, &[]).filter(|operation| self.is_safe(*operation)) {
-                Some(operation) => {
-                    self.place(operation);
-                    unchanged = 0;
-                }
-                None => {
-                    chain = (chain + 1) % self.chains.len();
-                    unchanged += 1;
-                }
-            }
+        let mut last = 0;
+        while let Some(operation) =
+            self.find_from(last, pace, |next| self.is_ready(next, &[]) && self.is_safe(next))?
+        {
+            self.place(operation);
+            last = operation;
         }
         Ok(())
     }
@@ -361,22 +370,16 @@ impl<'a> Order<'a> {
     /// it cannot get a little beyond the `longest` prefix found so far, there is a deadlock. It
     /// undoes these placements before it returns.
     fn is_deadlocked(&mut self, longest: usize, pace: &mut Pace<'_>) -> Result<bool, Exhausted> {
-        let goal = self.number.min(longest + 2 * self.chains.len());
+        let goal = self.number.min(longest + MAX_LOOKAHEAD.min(2 * self.accesses.sessions.len()));
         let placed = self.placed.len();
         let claimed_by = self.claimed_by.clone();
         let mut open = vec![false; self.accesses.keys];
-        let mut chain = 0;
-        let mut unchanged = 0;
-        while unchanged < self.chains.len() && self.placed.len() < goal {
-            pace.work(1)?;
-            unchanged += 1;
-            if let Some(operation) = self.ready(chain, &open) {
-                self.place(operation);
-                self.claims(operation).iter().for_each(|key| self.claimed_by[*key as usize] = NONE);
-                self.accesses.writes(operation).iter().for_each(|key| open[*key as usize] = true);
-                unchanged = 0;
-            }
-            chain = (chain + 1) % self.chains.len();
+        while self.placed.len() < goal
+            && let Some(operation) = self.find_from(0, pace, |next| self.is_ready(next, &open))?
+        {
+            self.place(operation);
+            self.claims(operation).iter().for_each(|key| self.claimed_by[*key as usize] = NONE);
+            self.accesses.writes(operation).iter().for_each(|key| open[*key as usize] = true);
         }
         let is_deadlocked = self.placed.len() < goal;
         self.truncate(placed);
@@ -387,7 +390,7 @@ impl<'a> Order<'a> {
     fn place(&mut self, operation: u32) {
         self.placed.push(operation);
         self.claim(operation, false);
-        self.heads[self.chain_of[operation as usize] as usize] += 1;
+        self.unblocked.remove(&operation);
         for read in self.accesses.reads(operation) {
             self.waiting[read.key as usize] -= 1;
         }
@@ -396,6 +399,9 @@ impl<'a> Order<'a> {
         }
         for edge in self.successors.edges_of(operation) {
             self.missing[edge.to as usize] -= 1;
+            if self.missing[edge.to as usize] == 0 && is_required(self.accesses, edge.to) {
+                self.unblocked.insert(edge.to);
+            }
         }
     }
 
@@ -404,9 +410,10 @@ impl<'a> Order<'a> {
         while self.placed.len() > placed {
             let Some(operation) = self.placed.pop() else { return };
             self.claim(operation, true);
-            self.heads[self.chain_of[operation as usize] as usize] -= 1;
+            self.unblocked.insert(operation);
             for edge in self.successors.edges_of(operation) {
                 self.missing[edge.to as usize] += 1;
+                self.unblocked.remove(&edge.to);
             }
             for (write, key) in self.accesses.numbered_writes(operation) {
                 self.waiting[key as usize] -= self.readers[write];

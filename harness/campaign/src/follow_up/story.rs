@@ -79,16 +79,20 @@ fn step_of(effect: &Effect, nodes: &[String]) -> Option<StoryStep> {
             on_files(effect, paths, &Path::new(DIRECTORY).join("nodes").join(node))?
         }
         Object::Trap(trap) => {
-            let what = match trap.action {
-                TrapAction::Reset => "loses its connection",
-                TrapAction::Kill => "is killed",
-                TrapAction::Stop => "is paused",
-            };
             let moment = if trap.is_after { "after" } else { "before" };
-            (
-                StepKind::Fault(vec![node.to_owned()]),
-                format!("{node} {what} just {moment} it sends"),
-            )
+            let what = match trap.action {
+                TrapAction::Reset => format!("loses its connection just {moment} it sends"),
+                TrapAction::Kill => format!("is killed just {moment} it sends"),
+                TrapAction::Stop => format!("is paused just {moment} it sends"),
+                TrapAction::Error => format!("gets an error {moment} its request takes effect"),
+                TrapAction::Close => {
+                    format!("finds its connection closed {moment} its request takes effect")
+                }
+                TrapAction::Late => {
+                    "finds its connection closed, and its request arrives late".to_owned()
+                }
+            };
+            (StepKind::Fault(vec![node.to_owned()]), format!("{node} {what}"))
         }
         Object::Stall { length, stack } => {
             let length_ms = length.as_secs_f64() * 1e3;

@@ -17,7 +17,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE, HOST, LOCATION, TRANSFER_ENCODING};
+use hyper::header::{
+    ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HOST, LOCATION, TRANSFER_ENCODING,
+};
 use hyper::http::response::Parts;
 use hyper::{HeaderMap, Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
@@ -30,7 +32,7 @@ use url::{Position, Url};
 use crate::clients::registers::{
     MAX_REPLY_BYTES, Redirect, RegisterProtocol, Response, decode, decode_written, tcp,
 };
-use crate::description::Variables;
+use crate::description::{Login, Variables};
 
 pub const NAME: &str = "http";
 
@@ -59,6 +61,10 @@ pub struct Http {
     /// The meanings of status codes, where they differ from those of RFC 9110.
     #[serde(default)]
     statuses: BTreeMap<String, Meaning>,
+    /// That of the description.
+    #[serde(default)]
+    #[schemars(skip)]
+    login: Login,
 }
 
 /// The meaning of an HTTP status.
@@ -126,7 +132,8 @@ impl RegisterProtocol for Http {
     }
 
     async fn connect(&self, address: &str) -> Result<Connection, String> {
-        let stream = TokioIo::new(tcp(address).await?);
+        let stream = self.login.secure(tcp(address).await?).await;
+        let stream = TokioIo::new(stream.map_err(|error| error.to_string())?);
         let opened = handshake::<_, Full<Bytes>>(stream).await;
         let (requests, connection) = opened.map_err(|error| error.to_string())?;
         // The task ends when `requests` is dropped or the node closes the connection. Its result
@@ -159,7 +166,8 @@ impl RegisterProtocol for Http {
     }
 
     fn has_credentials(&self) -> bool {
-        self.headers.keys().any(|name| is_credential_header(name))
+        self.login.authorization().is_some()
+            || self.headers.keys().any(|name| is_credential_header(name))
     }
 }
 
@@ -205,7 +213,8 @@ impl Http {
             request.headers_mut().remove(CONTENT_LENGTH);
         }
         let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
-        let url = format!("http://{}{path}", connection.address);
+        let scheme = if self.login.ca.is_some() { "https" } else { "http" };
+        let url = format!("{scheme}://{}{path}", connection.address);
         let sent = Sent { key, op, url, is_retrieval };
         let response = match connection.requests.send_request(request).await {
             Err(error) if error.is_parse() => return Ok(Response::Unreadable(error.to_string())),
@@ -240,6 +249,9 @@ impl Http {
         let mut parts = template.splitn(3, ' ').map(|part| variables.fill(part));
         let mut part = || parts.next().unwrap_or_default();
         let mut request = Request::builder().method(part().as_str()).uri(part()).header(HOST, host);
+        if let Some(authorization) = self.login.authorization() {
+            request = request.header(AUTHORIZATION, authorization);
+        }
         for (name, value) in &self.headers {
             request = request.header(name, variables.fill(value));
         }
@@ -339,15 +351,20 @@ fn quoted(text: &[u8]) -> String {
 fn resolve(base: &str, location: &str) -> Result<Redirect, String> {
     let base = Url::parse(base).map_err(|error| error.to_string())?;
     let url = base.join(location).map_err(|error| error.to_string())?;
-    let ("http", Some(host), Some(port)) =
-        (url.scheme(), url.host_str(), url.port_or_known_default())
+    let (true, Some(host), Some(port)) =
+        (url.scheme() == base.scheme(), url.host_str(), url.port_or_known_default())
     else {
-        return Err("the built-in client speaks only plain HTTP".to_owned());
+        return Err(if base.scheme() == "http" {
+            "the built-in client speaks only plain HTTP, unless `login` has a `ca`".to_owned()
+        } else {
+            "the built-in client speaks only HTTPS, because `login` has a `ca`".to_owned()
+        });
     };
     // A URL without even a `/` names only a node. Asking that for its root would give a 404, which
     // means that the key is absent.
-    let names_only_a_node =
-        location.strip_prefix("http://").is_some_and(|rest| !rest.contains(['/', '?']));
+    let names_only_a_node = location
+        .split_once("://")
+        .is_some_and(|(start, rest)| start == url.scheme() && !rest.contains(['/', '?']));
     let resource = if names_only_a_node { &base } else { &url };
     let path = resource[Position::BeforePath..Position::AfterQuery].to_owned();
     Ok(Redirect { path: Some(path), ..Redirect::to(&format!("{host}:{port}")) })

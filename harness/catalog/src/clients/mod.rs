@@ -12,6 +12,7 @@ pub mod reference_store;
 mod registers;
 mod settings;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub use self::http::Http;
@@ -19,7 +20,7 @@ pub(crate) use self::http::is_credential_header;
 pub use self::protocol::{Endpoints, NodeStatus, Protocol, StatusSource};
 pub use self::redis::Redis;
 pub use self::settings::{AttachedCluster, ClusterSettings, NodeClock, register_probe};
-use crate::description::{Description, Variables};
+use crate::description::{DRIVERS, Description, Variables};
 
 /// Builds a protocol from a description's settings. The second argument holds a valid sample value
 /// for each variable that the settings may use.
@@ -34,6 +35,13 @@ const PROTOCOLS: &[(&str, MakeProtocol)] = &[
     (reference_store::sharded::NAME, reference_store::sharded::protocol),
 ];
 
+/// Returns the names that `client` can have, sorted.
+pub fn protocol_names() -> Vec<&'static str> {
+    let native = PROTOCOLS.iter().map(|(name, _)| *name);
+    let all: BTreeSet<_> = native.chain(DRIVERS.iter().map(|driver| driver.name)).collect();
+    all.into_iter().collect()
+}
+
 /// Builds the built-in protocol `name` with `settings`.
 pub(crate) fn protocol_of(
     description: &Description,
@@ -41,8 +49,7 @@ pub(crate) fn protocol_of(
     settings: &toml::Value,
 ) -> Result<Arc<dyn Protocol>, String> {
     let Some((_, make)) = PROTOCOLS.iter().find(|(known, _)| *known == name) else {
-        let names: Vec<&str> = PROTOCOLS.iter().map(|(name, _)| *name).collect();
-        let names = names.join(", ");
+        let names = protocol_names().join(", ");
         return Err(format!(
             "unknown protocol `{name}` in `client`. Use {names}, or a command in brackets"
         ));

@@ -42,6 +42,9 @@ pub struct Redis {
     sentinel: Option<String>,
     /// The primary's name in the Sentinel configuration.
     primary_name: String,
+    /// Whether all workloads use redis-py's driver for Redis Cluster.
+    #[allow(dead_code, reason = "the choice of the driver has read it")]
+    cluster: bool,
     /// The user for `AUTH`.
     user: Option<String>,
     /// If set, each connection to a node starts with `AUTH`.
@@ -57,6 +60,7 @@ impl Default for Redis {
             cas: command(&["EVAL", COMPARE_AND_SET, "1", "{key}", "{expected}", "{new}"]),
             sentinel: None,
             primary_name: "mymaster".to_owned(),
+            cluster: false,
             user: None,
             password: None,
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use labrys_checker::transactions::consistency::Level;
 use labrys_history::Value;
@@ -53,6 +54,8 @@ pub struct ClusterSettings {
     pub seed: Seed,
     /// The mechanism for clock faults, if the run has any.
     pub clock: Option<NodeClock>,
+    /// Roughly how long the system takes to elect a leader.
+    pub failover_time: Duration,
     /// How many of the nodes, counted from the last, are spares.
     pub spare_nodes: usize,
     /// Whether the nodes must have failpoints.
@@ -97,6 +100,7 @@ impl ClusterSettings {
             defects: Vec::new(),
             seed,
             clock: None,
+            failover_time: Duration::from_secs(1),
             spare_nodes: 0,
             failpoints: false,
             disk_faults: false,

@@ -196,11 +196,22 @@ impl Description {
             check_lines(key, question.as_ref().and_then(Question::command), known)?;
             let Some(Question::Requests(requests)) = question else { continue };
             for request in requests {
-                check_variables(key, [&request.send], known)?;
+                check_variables(key, request.get.iter().chain([&request.send]), known)?;
+                request.check().map_err(|problem| format!("`{key}`: {problem}"))?;
                 check_pattern_variables(key, &request.expect, known)?;
                 regex::bytes::Regex::new(&with_any_values(&request.expect))
                     .map_err(|error| format!("`{key}`: {error}"))?;
             }
+        }
+        check_variables("login", self.login.texts(), known)?;
+        self.login.check()?;
+        if self.user.as_ref().is_some_and(|user| ["", "0", "root"].contains(&&**user)) {
+            return Err("`user` must not be root, which nodes are without it. Use `nobody`".into());
+        }
+        if self.user.is_some() && self.image.is_some() {
+            return Err(
+                "`user` is for installed programs. For an image, set `container.user`".into()
+            );
         }
         check_lines("digest", &self.digest, known)?;
         check_lines("prepare", &self.prepare, known)

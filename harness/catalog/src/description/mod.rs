@@ -4,6 +4,8 @@ mod availability;
 mod checks;
 mod container;
 mod definitions;
+mod driver;
+mod login;
 pub mod oracles;
 mod paths;
 mod question;
@@ -11,6 +13,8 @@ mod restart;
 mod roles;
 mod secrets;
 mod states;
+#[cfg(feature = "tls")]
+mod tls;
 mod variables;
 
 use std::collections::BTreeMap;
@@ -25,6 +29,9 @@ use serde::Deserialize;
 
 pub use self::availability::StaysAvailable;
 pub use self::container::{ContainerOptions, THIS_MACHINE};
+pub(crate) use self::driver::PROGRAM as DRIVER_PROGRAM;
+pub use self::driver::{ChosenDriver, DRIVERS, Driver};
+pub use self::login::Login;
 use self::oracles::LogPatterns;
 pub(crate) use self::paths::OWN_DIRECTORY;
 pub use self::question::{Question, Request};
@@ -50,8 +57,12 @@ pub struct Description {
     pub start: Vec<String>,
     /// Arguments that every node gets except the first of its group, such as
     /// `["--join={first}:{port}"]`. They follow `start`, unless the description has `{join}`
-    /// somewhere. These nodes start once the first accepts connections.
+    /// somewhere. These nodes start once the first leads or is ready, or else after ten
+    /// failover times.
     pub join: Option<Vec<String>>,
+    /// The user as whom `start` and `prepare` run, for a server that refuses root or would change
+    /// its user: a name such as `nobody`, or a number. The files stay yours.
+    pub user: Option<String>,
     /// The container image that a node runs, in place of an installed program: a name, or an
     /// archive relative to the description. `this-machine` has the files of this machine,
     /// read-only. Its only variables are options.
@@ -94,6 +105,12 @@ pub struct Description {
     pub restart: RestartPolicy,
     /// The clients: a built-in protocol, or the command of a program.
     pub client: ClientKind,
+    /// The built-in program behind `client` or `other-client`, if there is one.
+    #[serde(skip)]
+    pub driver: Option<ChosenDriver>,
+    /// The user, the password and the certificates of the built-in clients, and of the requests of
+    /// `ready` and `leads`.
+    pub login: Login,
     /// The command of a client program for the workloads that the built-in `client` does not
     /// support.
     pub other_client: Option<Vec<String>>,
@@ -103,8 +120,8 @@ pub struct Description {
     /// Requirements for pip, for the nodes, jobs, clients and commands. Paths are relative to the
     /// description. `labrys system install` provides them.
     pub python_packages: Vec<String>,
-    /// The workloads that the clients support: names, or files relative to the description.
-    #[serde(default = "register_only")]
+    /// The workloads that the clients support: names, or files relative to the description. By
+    /// default `register`, or all that docs/clients.md lists for a built-in client program.
     pub workloads: Vec<String>,
     /// For each workload, the model to check against, if the system promises something other than
     /// the workload's default model.
@@ -182,10 +199,6 @@ pub struct Description {
     pub states: BTreeMap<String, NamedState>,
     /// This system's defaults for the options of `labrys test`.
     pub defaults: TestOptions,
-}
-
-fn register_only() -> Vec<String> {
-    vec!["register".to_owned()]
 }
 
 /// How to install a version of the program. The variables are `{version}` and `{directory}`, the
@@ -404,6 +417,7 @@ impl Description {
         resolve: impl FnOnce(&mut Description) -> Result<(), String>,
     ) -> Result<Description, ConfigError> {
         let mut description: Description = parse_toml(text, path)?;
+        description.take_defaults_of_driver();
         resolve(&mut description)
             .and_then(|()| description.complete_roles())
             .and_then(|()| description.check())

@@ -25,14 +25,28 @@ impl Description {
     /// Resolves the paths of workloads, models and faults, which are relative to the description,
     /// against `directory`.
     pub fn anchor_paths(&mut self, directory: &Path) {
+        let of_driver: Vec<&str> = self.files_of_driver().map(|(name, _)| name).collect();
         let names = self.workloads.iter_mut().chain(self.models.values_mut());
         let names = names.chain(&mut self.defaults.workload).chain(&mut self.defaults.model);
         let faults = self.defaults.own_faults.iter_mut().chain([&mut self.own_faults]);
         let faults = faults.flat_map(|all| all.0.values_mut()).map(|fault| &mut fault.file);
         for path in names.filter(|name| is_path(name)).chain(faults) {
             let relative = within_own_directory(path).unwrap_or(path);
+            // A run unpacks it, as it does the files of a built-in system.
+            let is_built_in = of_driver.contains(&relative) && !directory.join(relative).exists();
+            let directory = if is_built_in { Path::new(OWN_DIRECTORY) } else { directory };
             *path = directory.join(relative).to_string_lossy().into_owned();
         }
+    }
+
+    /// Resolves the files of `login`, which clients read on this machine.
+    pub(crate) fn anchor_login(&mut self, directory: &Path) {
+        self.login.anchor(directory);
+    }
+
+    /// Returns the name and the source of each workload that its driver brings as a file.
+    pub(crate) fn files_of_driver(&self) -> impl Iterator<Item = (&'static str, &'static [u8])> {
+        self.driver.iter().flat_map(|chosen| chosen.driver.workload_files())
     }
 
     /// Resolves the `python-packages` and `program-directories` that are in `directory`, which has

@@ -7,6 +7,7 @@
 //! otherwise `db-1`, `db-2` and so on.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use labrys_faults::types::{Group, is_reserved};
 use labrys_sort::{InsertAll as _, SharedSort as _};
@@ -22,7 +23,7 @@ use crate::embedded::{DIRECTORIES, ROLE};
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Role {
     /// A shipped system, of which the role is one node: `postgresql`, `mariadb`, `redis`,
-    /// `rabbitmq`, `etcd`, or `labrys-store`, which can have more. It starts before the other
+    /// `rabbitmq`, `etcd`, `s3`, or `labrys-store`, which can have more. It starts before the other
     /// roles.
     pub system: Option<String>,
     /// Further arguments for the server of its `system`.
@@ -44,6 +45,8 @@ pub struct Role {
     pub start: Option<Vec<String>>,
     /// Replaces [`Description::join`] for this role.
     pub join: Option<Vec<String>>,
+    /// Replaces [`Description::user`] for this role.
+    pub user: Option<String>,
     /// Replaces [`Description::install`] for this role.
     pub install: Option<String>,
     /// The further programs of its `system`.
@@ -151,6 +154,7 @@ impl Description {
             }
             role.start.get_or_insert(own.start).extend(role.arguments.iter().cloned());
             role.port.get_or_insert(own.port);
+            role.user = role.user.take().or(own.user);
             role.prepare.get_or_insert(own.prepare);
             role.ready = role.ready.take().or(own.ready);
             role.leads = role.leads.take().or(own.leads);
@@ -161,7 +165,9 @@ impl Description {
             role.order -= i64::from(role.order == 0);
             self.needs.extend(own.needs.clone());
             role.needs = own.needs;
-            self.program_directories.extend(own.program_directories);
+            // The server may be one that `labrys system install` provides.
+            let in_cache = |place: PathBuf| crate::load::cache().join(place);
+            self.program_directories.extend(own.program_directories.into_iter().map(in_cache));
             role.install = role.install.take().or(own.install);
         }
         Ok(())
@@ -265,6 +271,7 @@ impl Description {
             (description.image, description.leads, description.digest, description.other_options) =
                 (None, None, None, None);
             (description.container, description.restart, description.join) = Default::default();
+            (description.user, description.login) = Default::default();
             description.options.values_mut().for_each(|option| option.arguments.clear());
         }
         description.restart = role.restart.unwrap_or(description.restart);
@@ -273,7 +280,10 @@ impl Description {
         if description.image.is_none() {
             // The top-level settings are for the roles that have images.
             description.container = ContainerOptions::default();
+        } else {
+            description.user = None;
         }
+        description.user = role.user.or(description.user);
         description.container = role.container.unwrap_or(description.container);
         // A text that the roles share may have `{join}`, although only some have arguments for it.
         let has_join = self.join.is_some() || self.roles.values().any(|role| role.join.is_some());

@@ -239,8 +239,12 @@ impl Description {
 
     /// Returns the settings of a built-in client that are passwords, with their variables.
     fn client_passwords(&self) -> Vec<&str> {
-        let ClientKind::Protocol { settings, .. } = &self.client else { return Vec::new() };
-        let mut passwords = Vec::new();
+        let mut passwords: Vec<&str> = self.login.password.as_deref().into_iter().collect();
+        let settings = match (&self.client, &self.driver) {
+            (ClientKind::Protocol { settings, .. }, _) => settings,
+            (_, Some(chosen)) => &chosen.settings,
+            (ClientKind::Program(_) | ClientKind::None, None) => return passwords,
+        };
         passwords.extend(settings.get("password").and_then(toml::Value::as_str));
         for (name, value) in
             settings.get("headers").and_then(toml::Value::as_table).into_iter().flatten()

@@ -11,7 +11,9 @@ use labrys_simulator::places::real_path;
 use labrys_workloads::register;
 
 use crate::clients::protocol_of;
-use crate::description::{ClientKind, Description, OWN_DIRECTORY, Variables};
+use crate::description::{
+    ClientKind, DRIVER_PROGRAM, DRIVERS, Description, OWN_DIRECTORY, Variables,
+};
 use crate::embedded::{DESCRIPTION, DIRECTORIES, ROLE, names, split_version};
 use crate::system::System;
 use labrys_testbed::Installed;
@@ -188,7 +190,10 @@ pub fn files(name: &str) -> Result<Vec<(&'static str, &'static [u8])>, ConfigErr
     let file = |file: &'static include_dir::File<'static>| {
         Some((file.path().file_name()?.to_str()?, file.contents()))
     };
-    Ok(directory.files().filter_map(file).filter(|(name, _)| *name != ROLE).collect())
+    // A description names a driver's program by its protocol.
+    let is_home = DRIVERS.iter().any(|driver| driver.home == name);
+    let is_own = |name: &str| name != ROLE && !(is_home && name == DRIVER_PROGRAM);
+    Ok(directory.files().filter_map(file).filter(|(name, _)| is_own(name)).collect())
 }
 
 fn unknown(name: &str) -> ConfigError {
@@ -207,6 +212,9 @@ fn system(
     directory: PathBuf,
     files: Vec<(&'static str, &'static [u8])>,
 ) -> Result<System, ConfigError> {
+    let refused = |problem| invalid("--system", format!("`{name}`: {problem}"));
+    description.anchor_login(&directory);
+    description.choose_driver().map_err(refused)?;
     // A built-in system has no directory until a run unpacks it, so its paths start with the
     // placeholder `{system}`.
     description.anchor_paths(if files.is_empty() { &directory } else { Path::new(OWN_DIRECTORY) });
@@ -217,8 +225,7 @@ fn system(
     let protocol = match &description.client {
         ClientKind::Program(_) | ClientKind::None => None,
         ClientKind::Protocol { name: protocol, settings } => {
-            let made = protocol_of(&description, protocol, settings);
-            Some(made.map_err(|problem| invalid("--system", format!("`{name}`: {problem}")))?)
+            Some(protocol_of(&description, protocol, settings).map_err(refused)?)
         }
     };
     Ok(System {
@@ -227,6 +234,7 @@ fn system(
         text: String::new(),
         directory,
         files,
+        unpacked_in: PathBuf::new(),
         program: None,
         protocol,
     })

@@ -43,6 +43,8 @@ pub struct System {
     pub directory: PathBuf,
     /// The embedded files of a built-in system; see [`System::unpacked`].
     pub files: Vec<(&'static str, &'static [u8])>,
+    /// Where [`System::unpacked`] has written those files, and the workloads of its driver.
+    pub unpacked_in: PathBuf,
     /// The path of a node program to use instead of the installed one.
     pub program: Option<PathBuf>,
     /// The built-in protocol, or `None` if the clients are programs.
@@ -59,21 +61,26 @@ impl System {
             .map_or_else(|| "system".to_owned(), |stem| stem.to_string_lossy().into_owned())
     }
 
-    /// Writes a built-in system's files to `directory`, and returns a system that uses them there.
+    /// Writes a built-in system's files and the workloads of its driver to `directory`, and returns
+    /// a system that uses them there.
     pub fn unpacked(&self, directory: &Path) -> std::io::Result<System> {
-        if self.files.is_empty() {
-            return Ok(self.clone());
-        }
-        std::fs::create_dir_all(directory)?;
-        for (name, content) in &self.files {
+        for (name, content) in self.files.iter().copied().chain(self.description.files_of_driver())
+        {
+            std::fs::create_dir_all(directory)?;
             std::fs::write(directory.join(name), content)?;
         }
-        Ok(System { directory: std::path::absolute(directory)?, ..self.clone() })
+        let unpacked_in = std::path::absolute(directory)?;
+        let directory = if self.files.is_empty() { &self.directory } else { &unpacked_in }.clone();
+        Ok(System { directory, unpacked_in, ..self.clone() })
     }
 
-    /// Returns the path of a file that the options name, which may be one of a built-in system.
+    /// Returns the path of a file that the options name, which may be one of a built-in system or
+    /// of its driver.
     pub fn locate(&self, name: &str) -> String {
-        name.replace("{system}", &self.directory.to_string_lossy())
+        let mut of_driver = self.description.files_of_driver();
+        let is_unpacked = of_driver.any(|(file, _)| name == format!("{{system}}/{file}"));
+        let directory = if is_unpacked { &self.unpacked_in } else { &self.directory };
+        name.replace("{system}", &directory.to_string_lossy())
     }
 
     /// Caches the system's images; see [`image::fetch`]. Call it before entering the test's

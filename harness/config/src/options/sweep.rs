@@ -84,6 +84,10 @@ impl TestConfig {
             // By default 1.5 s: long enough for a worker that polls every second to run in between.
             SweepAction::Delay => (MessageAction::Stall, self.failover_time.saturating_mul(3) / 2),
             SweepAction::Stall => (MessageAction::Stall, self.stall_time()),
+            SweepAction::Error => (MessageAction::Error, Duration::ZERO),
+            SweepAction::Close => (MessageAction::Close, Duration::ZERO),
+            // Long enough for the retry, and for what the sender does next.
+            SweepAction::Late => (MessageAction::Late, self.failover_time.saturating_mul(3) / 2),
         };
         let target = Target::Named(vec![point.at.sender().to_owned()]);
         let fault = Fault::Message { target, action, point: Some(point.at.clone()) };

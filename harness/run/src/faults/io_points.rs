@@ -12,8 +12,10 @@ use labrys_faults::plan::{ReachedPoint, sort_points, start_in_list};
 use labrys_faults::types::{
     Family, Fault, InjectedFault, MessageAction, MessagePoint, Nodes, PointAction,
 };
+use labrys_host::CLIENTS;
 use labrys_nemesis::parse_point;
 use labrys_seed::Seed;
+use labrys_simulator::message::{Intent, REQUEST_MARK};
 use labrys_sort::SharedSort as _;
 use labrys_testbed::process::lock;
 
@@ -111,13 +113,27 @@ impl IoPoints {
         action: MessageAction,
         id: u64,
     ) -> Option<MessagePoint> {
-        let sent: BTreeMap<_, _> = nodes
-            .iter()
-            .map(|node| (node.clone(), (self.reached)(Family::Message, node)))
-            .collect();
+        let message_in = |line: String| match line.strip_suffix(REQUEST_MARK) {
+            // The workload's clients get the system's own replies.
+            Some(request)
+                if action.spoils_reply() && request.contains(&format!(" to {CLIENTS}: ")) =>
+            {
+                None
+            }
+            Some(request) => Some(request.to_owned()),
+            None if action.spoils_reply() => None,
+            None => Some(line),
+        };
+        let sent_by = |node: &String| -> (String, Vec<String>) {
+            let lines = (self.reached)(Family::Message, node);
+            (node.clone(), lines.into_iter().filter_map(message_in).collect())
+        };
+        let sent: BTreeMap<_, _> = nodes.iter().map(sent_by).collect();
+        let moments: &[bool] =
+            if action == MessageAction::Late { &[false] } else { &[false, true] };
         let mut counts: BTreeMap<String, usize> = BTreeMap::new();
         for message in sent.values().flatten() {
-            for is_after in [false, true] {
+            for &is_after in moments {
                 let point = MessagePoint { is_after, message: message.clone(), skipped: 0 };
                 *counts.entry(point.to_string()).or_default() += 1;
             }
@@ -129,7 +145,13 @@ impl IoPoints {
         let start = self.seed.0.wrapping_mul(GOLDEN_STEP);
         let mut list = points.clone();
         list.shared_sort_by_key(|point| {
-            (is_rare(&points, point), Seed(action as u64).fork(&point.name).0.wrapping_sub(start))
+            let (_, kind) = point.name.split_once(": ").unwrap_or_default();
+            let is_harmless = action.spoils_reply() && Intent::of(kind) >= Intent::Read;
+            (
+                is_harmless,
+                is_rare(&points, point),
+                Seed(action as u64).fork(&point.name).0.wrapping_sub(start),
+            )
         });
         let point: MessagePoint =
             self.next(&list, &message_action(action), id)?.name.parse().ok()?;

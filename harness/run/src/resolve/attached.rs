@@ -82,11 +82,14 @@ fn texts_when_attached(role: &Description) -> Vec<String> {
         ClientKind::Program(words) => words.clone(),
         ClientKind::None => Vec::new(),
     };
+    texts.extend(role.driver.iter().map(|chosen| chosen.settings.to_string()));
+    texts.extend(role.login.texts().cloned());
     for question in role.ready.iter().chain(&role.leads) {
         match question {
             Question::Command(words) => texts.extend_from_slice(words),
             Question::Requests(requests) => {
                 texts.extend(requests.iter().flat_map(|it| [it.send.clone(), it.expect.clone()]));
+                texts.extend(requests.iter().filter_map(|request| request.get.clone()));
             }
         }
     }

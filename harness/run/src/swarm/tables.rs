@@ -202,7 +202,14 @@ pub const KINDS_FOR_ROLES: &[(u32, Family)] = &[(2, Family::Kill), (1, Family::P
 
 /// The faults at messages in a simulated system with several roles. A cut costs no restart, so
 /// there are many.
-pub const MESSAGE_KINDS: [&str; 3] = ["message-cut=300ms", "message-kill=2s", "message-stall=3s"];
+pub const MESSAGE_KINDS: [&str; 6] = [
+    "message-cut=300ms",
+    "message-kill=2s",
+    "message-stall=3s",
+    "message-error=600ms",
+    "message-close=2s",
+    "message-late=3s",
+];
 
 /// Whether a run of a service has only [`MESSAGE_KINDS`], and whether a run of any other system
 /// includes them.

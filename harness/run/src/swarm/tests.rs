@@ -259,7 +259,7 @@ fn simulated_runs_have_faults_at_messages_only_with_several_roles() {
         names.filter(|name| name.starts_with("message-")).collect()
     };
     let roles = "roles.db = { start = ['x'] }\nroles.app = { start = ['x'], clients = true }";
-    let all = ["message-cut", "message-kill", "message-stall"].map(str::to_owned);
+    let all = ["cut", "kill", "stall", "error", "close", "late"].map(|it| format!("message-{it}"));
     assert_eq!(message_kinds(roles, "testbed = 'sim'"), BTreeSet::from(all));
     assert_eq!(message_kinds(roles, ""), BTreeSet::new());
     assert_eq!(message_kinds("start = ['x']", "testbed = 'sim'"), BTreeSet::new());

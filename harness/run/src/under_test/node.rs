@@ -307,6 +307,7 @@ pub(super) fn daemon_spec(
         } else {
             description.pass_environment.clone()
         },
+        user: description.user.clone(),
         directory: directory.to_owned(),
         works_in: works_in(member, directory, settings),
         log_file: directory.join(format!("{}.log", system.short_name())),

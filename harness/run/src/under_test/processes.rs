@@ -89,9 +89,10 @@ pub fn assertions_in(writer: &str, written: &[u8]) -> Vec<Observation> {
 /// Log lines shown in an error message: about one screen.
 const SHOWN_LINES: usize = 20;
 
-/// A common reason why a program that starts in the user's shell does not start as a node.
-const MISSING_VARIABLE_HINT: &str = "If it needs a variable of your environment, see that it is \
-    set, and name it in the description: pass-environment = [\"NAME\"]\n";
+/// The common reasons why a program that starts in the user's shell does not start as a node.
+const START_HINTS: &str = "If it needs a variable of your environment, see that it is \
+    set, and name it in the description: pass-environment = [\"NAME\"]\n\
+    If it refuses root, or cannot change its user, add: user = \"nobody\"\n";
 
 /// Log lines recorded in the history. Many are needed, because a register dump and a stack trace
 /// may follow the line that gives the cause of a crash.
@@ -328,7 +329,7 @@ impl Processes {
         let lines = last_lines(&self.log(node)?);
         let shown = &lines[lines.len().saturating_sub(SHOWN_LINES)..];
         let shown: String = shown.iter().map(|line| format!("\n    {line}")).collect();
-        let hint = if self.set_up_at.get().is_none() { MISSING_VARIABLE_HINT } else { "" };
+        let hint = if self.set_up_at.get().is_none() { START_HINTS } else { "" };
         Err(Unhealthy(format!(
             "{name} exited unexpectedly ({status}{environment}). Command: {command}\n{hint}\
              Last lines of {}:{}",

@@ -16,6 +16,10 @@ use super::{Cluster, Readiness};
 const MIN_PAUSE: Duration = Duration::from_millis(20);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
+/// For so many failover times, the nodes that `join` wait for the first. An election may take
+/// several rounds, and a server its time to start.
+const JOIN_FAILOVERS: u32 = 10;
+
 /// The nodes did not become healthy in time. The cause may be a bug in the system under test, so
 /// the run can still have a verdict.
 #[derive(Debug, Error)]
@@ -46,11 +50,14 @@ pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()>
             && cluster.members[node - 1].group == member.group
             && (node == 1 || cluster.members[node - 2].group != member.group);
         if follows_first && member.description.join.as_ref().is_some_and(|join| !join.is_empty()) {
-            // Many servers exit if nobody is there to join. `ready` may need a quorum.
+            // Many servers exit if nobody is there to join.
             wait(cluster, "ready to be joined", within, |_| {
                 cluster.accepts_connections(node - 1..node)
             })
             .await?;
+            // One that is still electing itself turns them away. But it may need them for a quorum.
+            let patience = (cluster.settings.failover_time * JOIN_FAILOVERS).min(within);
+            let _ = poll(patience, |timeout| cluster.can_be_joined(node - 1, timeout)).await?;
         }
         cluster.set_up(node).await?;
         cluster.start(node).await?;

@@ -11,9 +11,15 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use labrys_host::{ClockMechanism, DaemonSpec, Host as _, HostError, ProcessIdentity, Signal};
+use labrys_host::{
+    ClockMechanism, DaemonSpec, Host as _, HostError, ProcessIdentity, Signal, as_user,
+};
 use labrys_sanitize::{environment, output};
 use rustix::process::{Pid, WaitId, WaitIdOptions, kill_process_group, waitid};
+use rustix::thread::{
+    CapabilitiesSecureBits, CapabilitySet, capabilities, configure_capability_in_ambient_set,
+    set_capabilities, set_capabilities_secure_bits,
+};
 
 use super::files::move_content;
 use super::{HOLDS, KILL_TIMEOUT, LocalHost};
@@ -73,7 +79,14 @@ impl LocalHost {
         if let Some(ClockMechanism::Libfaketime(libfaketime)) = &spec.clock {
             libfaketime.prepare(&spec.program).map_err(failed)?;
         }
-        let mut command = Command::new(&spec.program);
+        let mut command = match as_user(spec.user.as_deref()).split_first() {
+            Some((wrapper, arguments)) => {
+                let mut command = Command::new(wrapper);
+                command.args(arguments).arg(&spec.program);
+                command
+            }
+            None => Command::new(&spec.program),
+        };
         command.env_clear().envs(environment::of_local_node(&spec.passed_variables));
         command.args(&spec.args).env_remove(MARKER_VARIABLE).envs(spec.environment());
         command.current_dir(spec.working_directory()).stdin(Stdio::null()).stdout(out).stderr(err);
@@ -83,6 +96,10 @@ impl LocalHost {
             command.env("PATH", format!("{own}:{of_host}"));
         }
         make_subreaper(&mut command);
+        // Only a test's own network can reach such a node.
+        if self.network().is_some() {
+            keep_access_to_files(&mut command);
+        }
         self.start(&mut command).map_err(failed)
     }
 
@@ -223,6 +240,28 @@ fn path_in(environment: &[(String, String)]) -> Option<&String> {
 fn make_subreaper(command: &mut Command) {
     // SAFETY: the closure makes one async-signal-safe system call and does not allocate.
     unsafe { command.pre_exec(|| Ok(nix::sys::prctl::set_child_subreaper(true)?)) };
+}
+
+/// Lets the command's process write the node's files even after it has changed its user. Opening
+/// the data directory to all would open it to the other users of the machine too.
+#[allow(unsafe_code, reason = "pre_exec has no safe form")]
+fn keep_access_to_files(command: &mut Command) {
+    let keep = || {
+        // The inheritable and the ambient set carry it through `exec`, as by `su` or `gosu`.
+        let mut sets = capabilities(None)?;
+        sets.inheritable |= CapabilitySet::DAC_OVERRIDE;
+        set_capabilities(None, sets)?;
+        configure_capability_in_ambient_set(CapabilitySet::DAC_OVERRIDE, true)?;
+        set_capabilities_secure_bits(CapabilitiesSecureBits::NO_SETUID_FIXUP)
+    };
+    // SAFETY: the closure makes only async-signal-safe system calls and does not allocate.
+    unsafe {
+        command.pre_exec(move || {
+            // A container may forbid it. Most servers stay root, and do not need it.
+            let _ = keep();
+            Ok(())
+        })
+    };
 }
 
 fn send_to_all(processes: &[ProcessIdentity], signal: Signal) {

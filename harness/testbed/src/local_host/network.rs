@@ -29,7 +29,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 
 impl LocalHost {
     /// Returns the network namespace of commands, unless it is that of this process.
-    fn network(&self) -> Option<Arc<File>> {
+    pub(super) fn network(&self) -> Option<Arc<File>> {
         self.container_network().or(self.namespace.clone())
     }
 

@@ -345,6 +345,21 @@ const MESSAGE: &[KindSpec] = &[
         "the sender is paused at that moment (simulator only)",
         |_, chooser| at_message(MessageAction::Stall, chooser),
     ),
+    KindSpec::new(
+        "message-error",
+        "a request to another role gets an error before or after its effect (simulator only)",
+        |_, chooser| at_message(MessageAction::Error, chooser),
+    ),
+    KindSpec::new(
+        "message-close",
+        "its connection is closed cleanly instead (simulator only)",
+        |_, chooser| at_message(MessageAction::Close, chooser),
+    ),
+    KindSpec::new(
+        "message-late",
+        "it arrives only after its sender has given up on it (simulator only)",
+        |_, chooser| at_message(MessageAction::Late, chooser),
+    ),
 ];
 
 fn at_message(action: MessageAction, chooser: &TargetChooser<'_>) -> Option<Fault> {

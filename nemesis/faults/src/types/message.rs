@@ -21,6 +21,20 @@ pub enum MessageAction {
     Kill,
     /// It is paused until the fault ends.
     Stall,
+    /// Its request gets an error in place of the reply: 503 or 429 before it arrives, or 500 after
+    /// it has taken effect. Unless it is plain HTTP, this is a `close`.
+    Error,
+    /// Its connection is closed cleanly, before its request arrives or in place of the reply.
+    Close,
+    /// Its connection is closed, and its request arrives only when the fault ends.
+    Late,
+}
+
+impl MessageAction {
+    /// Returns whether it applies only to a request, whose reply it replaces.
+    pub fn spoils_reply(self) -> bool {
+        matches!(self, MessageAction::Error | MessageAction::Close | MessageAction::Late)
+    }
 }
 
 impl fmt::Display for MessageAction {
@@ -29,6 +43,9 @@ impl fmt::Display for MessageAction {
             MessageAction::Cut => "cut",
             MessageAction::Kill => "kill",
             MessageAction::Stall => "stall",
+            MessageAction::Error => "error",
+            MessageAction::Close => "close",
+            MessageAction::Late => "late",
         })
     }
 }
@@ -108,6 +125,12 @@ pub enum SweepAction {
     Delay,
     /// It is paused until timeouts have expired.
     Stall,
+    /// See [`MessageAction::Error`].
+    Error,
+    /// See [`MessageAction::Close`].
+    Close,
+    /// See [`MessageAction::Late`].
+    Late,
 }
 
 impl SweepAction {
@@ -117,6 +140,9 @@ impl SweepAction {
             SweepAction::Kill => "kill",
             SweepAction::Delay => "delay",
             SweepAction::Stall => "stall",
+            SweepAction::Error => "error",
+            SweepAction::Close => "close",
+            SweepAction::Late => "late",
         }
     }
 }
@@ -128,11 +154,13 @@ impl FromStr for SweepPoint {
 
     fn from_str(text: &str) -> Result<SweepPoint, String> {
         let (name, at) = text.split_once(' ').unwrap_or((text, ""));
-        let actions = [SweepAction::Cut, SweepAction::Kill, SweepAction::Delay, SweepAction::Stall];
+        use SweepAction::{Close, Cut, Delay, Error, Kill, Late, Stall};
+        let actions = [Cut, Kill, Delay, Stall, Error, Close, Late];
         let action = actions.into_iter().find(|action| action.name() == name);
         Ok(SweepPoint {
-            action: action
-                .ok_or_else(|| format!("`{text}` must begin with cut, kill, delay or stall"))?,
+            action: action.ok_or_else(|| {
+                format!("`{text}` must begin with cut, kill, delay, stall, error, close or late")
+            })?,
             at: at.parse()?,
         })
     }

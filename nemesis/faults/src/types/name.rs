@@ -43,6 +43,9 @@ impl Fault<Nodes> {
             Fault::Message { action: MessageAction::Cut, .. } => "message-cut",
             Fault::Message { action: MessageAction::Kill, .. } => "message-kill",
             Fault::Message { action: MessageAction::Stall, .. } => "message-stall",
+            Fault::Message { action: MessageAction::Error, .. } => "message-error",
+            Fault::Message { action: MessageAction::Close, .. } => "message-close",
+            Fault::Message { action: MessageAction::Late, .. } => "message-late",
             Fault::Application { command: NodeCommandName::AnyCommand, .. } => {
                 "application-command"
             }

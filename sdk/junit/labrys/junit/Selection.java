@@ -7,24 +7,24 @@ import org.junit.platform.launcher.TestPlan;
 
 /** Learns which tests the user has selected. JUnit loads it as a service, because it tells no extension. */
 public final class Selection implements TestExecutionListener {
-    /** The plan that is being executed; null if the launcher has not loaded this class. */
-    private static volatile TestPlan plan;
+    /** The IDs of the selected methods; null if the launcher has not loaded this class. */
+    private static volatile List<String> methods;
 
     /** For JUnit. */
     public Selection() {}
 
+    /** Looks at the plan now, because each invocation of a parameterized test joins it when it begins. */
     @Override
-    public void testPlanExecutionStarted(TestPlan started) {
-        plan = started;
+    public void testPlanExecutionStarted(TestPlan plan) {
+        methods = plan.getRoots().stream()
+            .flatMap(root -> plan.getDescendants(root).stream())
+            .filter(test -> plan.getChildren(test).isEmpty())
+            .map(TestIdentifier::getUniqueId)
+            .toList();
     }
 
     /** Returns the IDs of the selected methods of a class, also of those in its nested classes. */
     static List<String> below(String id) {
-        if (plan == null) return List.of(id);
-        return plan.getRoots().stream()
-            .flatMap(root -> plan.getDescendants(root).stream())
-            .filter(test -> test.getUniqueId().startsWith(id + "/") && plan.getChildren(test).isEmpty())
-            .map(TestIdentifier::getUniqueId)
-            .toList();
+        return methods == null ? List.of(id) : methods.stream().filter(method -> method.startsWith(id + "/")).toList();
     }
 }

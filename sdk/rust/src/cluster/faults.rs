@@ -21,6 +21,9 @@ pub enum FaultKind {
     PowerCut(PowerLoss),
     /// Something happens when a node reaches a point of its disk, such as `create data/log.*`.
     IoPoint(PointAction, String),
+    /// In the simulator, something happens when a node sends a message, such as
+    /// `after app to storage: PUT labrys`.
+    Message(MessageAction, String),
     /// One of the description's `own-faults`, by its name.
     Own(String),
 }
@@ -36,6 +39,9 @@ impl FaultKind {
             FaultKind::PowerCut(loss) => json!({"kind": "power-cut", "loss": loss}),
             FaultKind::IoPoint(action, point) => {
                 json!({"kind": "io-point", "action": action, "point": point})
+            }
+            FaultKind::Message(action, point) => {
+                json!({"kind": "message", "action": action, "point": point})
             }
             FaultKind::Own(name) => json!({"kind": "own", "name": name}),
         };
@@ -121,4 +127,17 @@ pub enum PointAction {
     Error,
     Delay,
     Corrupt,
+}
+
+/// What happens at a message.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[allow(missing_docs, reason = "they are the keys of a schedule")]
+pub enum MessageAction {
+    Cut,
+    Kill,
+    Stall,
+    Error,
+    Close,
+    Late,
 }

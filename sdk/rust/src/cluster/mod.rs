@@ -34,7 +34,9 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-pub use self::faults::{Clock, Disk, FaultKind, Link, PointAction, PowerLoss, Resource};
+pub use self::faults::{
+    Clock, Disk, FaultKind, Link, MessageAction, PointAction, PowerLoss, Resource,
+};
 pub use self::history::Pending;
 pub use self::runner::{Failure, Test, test};
 pub use self::shared::Shared;

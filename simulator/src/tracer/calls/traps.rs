@@ -5,7 +5,7 @@ use super::signals;
 use crate::control::{Trap, TrapAction};
 use crate::error::Doing;
 use crate::probe::Object;
-use crate::tracer::network::{SocketId, State};
+use crate::tracer::network::{Fate, SocketId, State};
 use crate::tracer::sys::Tid;
 use crate::tracer::world::Stat;
 
@@ -18,11 +18,16 @@ pub fn around(
     let Some((trap, daemon)) = reached(call, socket)? else { return write(call) };
     call.world.messages.traps.retain(|other| other.name != trap.name);
     call.world.messages.fired.insert(trap.name.clone(), (daemon, trap.action));
-    let outcome = if trap.is_after { write(call) } else { call.retry() };
+    if trap.action.spoils_reply() {
+        spoil(call, socket, &trap);
+    }
+    let is_written = trap.is_after || trap.action.spoils_reply();
+    let outcome = if is_written { write(call) } else { call.retry() };
     call.record(|_| Some(Object::Trap(trap.clone())));
     call.pending.is_held_back = !trap.is_after && trap.action == TrapAction::Stop;
     match trap.action {
         TrapAction::Reset => call.world.network.reset(socket, call.world.now_ns),
+        TrapAction::Error | TrapAction::Close | TrapAction::Late => {}
         TrapAction::Kill | TrapAction::Stop => {
             let signal =
                 if trap.action == TrapAction::Kill { libc::SIGKILL } else { libc::SIGSTOP };
@@ -41,6 +46,17 @@ pub fn around(
     outcome
 }
 
+fn spoil(call: &mut Call<'_>, socket: SocketId, trap: &Trap) {
+    let fate = match trap.action {
+        TrapAction::Late => Fate::Late(trap.name.clone()),
+        _ if trap.is_after => Fate::Delivered,
+        _ => Fate::Dropped,
+    };
+    let failed_request =
+        if trap.action == TrapAction::Error { &call.pending.bytes[..] } else { &[] };
+    call.world.network.spoil(socket, fate, failed_request, call.world.now_ns);
+}
+
 /// Returns the trap that the call's message reaches, and the daemon of its sender.
 fn reached(call: &mut Call<'_>, socket: SocketId) -> Result<Option<(Trap, Tid)>, Failure> {
     let world = &mut *call.world;
@@ -55,7 +71,11 @@ fn reached(call: &mut Call<'_>, socket: SocketId) -> Result<Option<(Trap, Tid)>,
         &call.pending.bytes,
         world.now_ns,
     );
+    let can_spoil = world.network.is_client(socket) && !world.network.is_spoiled(socket);
     let with_daemon = |trap: Trap| {
+        if trap.action.spoils_reply() && !can_spoil {
+            return None;
+        }
         let daemon: serde_json::Value =
             serde_json::from_slice(&std::fs::read(&trap.daemon_file).ok()?).ok()?;
         let daemon = daemon["pid"].as_i64()?.try_into().ok()?;

@@ -11,6 +11,7 @@ use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, Shutdown, recv, send, shutdown};
 
 use super::links::{Link, Links};
+use super::spoil::Spoiling;
 use super::timeouts::{Action, Timeouts};
 use crate::tracer::clock::{MILLISECOND, SECOND};
 
@@ -170,6 +171,8 @@ pub struct Connection {
     pub machines: [Ipv4Addr; 2],
     /// When it must next advance.
     pub due_ns: Option<i64>,
+    /// The fault that replaces a reply, if there is one.
+    pub spoiling: Option<Spoiling>,
 }
 
 /// The context that a connection needs to send and deliver segments.
@@ -186,7 +189,20 @@ impl Connection {
         (*self.ends[from].address.ip(), *self.ends[1 - from].address.ip())
     }
 
+    /// Sends a segment that an end has caused.
     pub fn send(&mut self, from: usize, segment: Segment, links: &mut Links, now_ns: i64) {
+        if !self.is_severed() {
+            self.transmit(from, segment, links, now_ns);
+        }
+    }
+
+    pub(super) fn transmit(
+        &mut self,
+        from: usize,
+        segment: Segment,
+        links: &mut Links,
+        now_ns: i64,
+    ) {
         let Some(latency_ns) = links.send(self.link(from), segment.data_bytes(), now_ns) else {
             self.ends.iter_mut().for_each(|end| end.abort(Errno::CONNRESET));
             return;
@@ -283,7 +299,7 @@ impl Connection {
         has_released
     }
 
-    fn collect(&mut self, from: usize, wire: &mut Wire<'_>) {
+    pub(super) fn collect(&mut self, from: usize, wire: &mut Wire<'_>) {
         loop {
             let end = &mut self.ends[from];
             let Some(socket) = &end.socket else { return };
@@ -306,8 +322,10 @@ impl Connection {
                     self.send(from, Segment::Fin, wire.links, wire.now_ns);
                 }
                 Ok((count, _)) => {
-                    end.outgoing_bytes += count;
-                    self.send_data(from, count, wire);
+                    if !self.intercepts(from, count, wire) {
+                        self.ends[from].outgoing_bytes += count;
+                        self.send_data(from, count, wire);
+                    }
                 }
                 // The program closed the socket without reading everything.
                 Err(_) => self.break_off(from, wire),

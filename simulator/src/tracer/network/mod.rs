@@ -8,6 +8,7 @@ mod connection;
 mod datagrams;
 mod links;
 mod ports;
+mod spoil;
 mod timeouts;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +29,7 @@ pub use self::datagrams::{Arrival, next_arrival};
 use self::links::Links;
 pub use self::links::{Rule, packet_bytes};
 use self::ports::{BOTH_FAMILIES, IPV6_LOOPBACK, IPV6_ONLY, Ports};
+pub use self::spoil::Fate;
 pub use self::timeouts::Keepalive;
 
 /// The size of the transfer buffer, which limits a segment and the filler of [`State::Connecting`].
@@ -138,6 +140,8 @@ pub struct Network {
     switch: OwnedFd,
     ports: Ports,
     scratch: Vec<u8>,
+    /// Whether a dependency of this run says 429 rather than 503.
+    prefers_429: bool,
 }
 
 impl Network {
@@ -160,6 +164,7 @@ impl Network {
             switch,
             ports: Ports::new(seed.fork("ports")),
             scratch: vec![0; SCRATCH_BYTES],
+            prefers_429: seed.fork("status").0.is_multiple_of(2),
         })
     }
 
@@ -192,6 +197,34 @@ impl Network {
             self.connections[index].reset(side, &mut wire);
             self.schedule(index, Some(now_ns));
         }
+    }
+
+    /// Replaces the reply to what a client's socket writes next by a close. If `failed_request` is
+    /// that and is HTTP, an error comes first.
+    pub fn spoil(&mut self, id: SocketId, fate: Fate, failed_request: &[u8], now_ns: i64) {
+        let Some((index, _)) = self.sockets[&id].end else { return };
+        let answer = spoil::error_for(failed_request, &fate, self.prefers_429);
+        let dial = || Err(Errno::CONNREFUSED);
+        let mut wire =
+            Wire { links: &mut self.links, now_ns, scratch: &mut self.scratch, dial: &dial };
+        self.connections[index].spoil(fate, answer, &mut wire);
+        self.schedule(index, Some(now_ns));
+    }
+
+    /// Lets the request arrive that the fault with this name has made late. O(connections).
+    pub fn release_request(&mut self, name: &str, now_ns: i64) {
+        let dial = || Err(Errno::CONNREFUSED);
+        let mut wire =
+            Wire { links: &mut self.links, now_ns, scratch: &mut self.scratch, dial: &dial };
+        let mut connections = self.connections.iter_mut();
+        if let Some(index) = connections.position(|it| it.release_request(name, &mut wire)) {
+            self.schedule(index, Some(now_ns));
+        }
+    }
+
+    /// Returns whether a fault has already taken the reply on a socket's connection.
+    pub fn is_spoiled(&self, id: SocketId) -> bool {
+        self.sockets[&id].end.is_some_and(|(index, _)| self.connections[index].spoiling.is_some())
     }
 
     fn schedule(&mut self, index: usize, due_ns: Option<i64>) {
@@ -311,7 +344,8 @@ impl Network {
         watch(&self.activity, &ours, index)?;
         let client = End::new(from, State::Connecting { filler_bytes }, Some(ours));
         let ends = [client, End::new(to, State::Broken, None)];
-        let mut connection = Connection { ends, machines: [machine, server], due_ns: None };
+        let mut connection =
+            Connection { ends, machines: [machine, server], due_ns: None, spoiling: None };
         connection.send(CLIENT, Segment::Syn, &mut self.links, now_ns);
         self.connections.push(connection);
         self.schedule(index, Some(now_ns));

@@ -130,7 +130,7 @@ struct State {
     /// Whether any shard has a point to try.
     has_points: bool,
     /// See [`points::Listing::left_out`].
-    left_out: Option<String>,
+    left_out: Vec<String>,
     has_error: bool,
 }
 
@@ -706,7 +706,7 @@ impl Sweeper<'_> {
                 "violations that appear more than {wait} after a fault (--recovery-timeout)"
             ));
         }
-        if let Some(what) = &state.left_out {
+        for what in &state.left_out {
             not_checked(what.clone());
         }
         for point in &state.missed {

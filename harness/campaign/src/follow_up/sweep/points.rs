@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use labrys_faults::types::SweepAction::{self, Cut, Delay, Kill, Stall};
+use labrys_faults::types::SweepAction::{self, Close, Cut, Delay, Error, Kill, Late, Stall};
 use labrys_faults::types::{MessagePoint, SweepPoint};
 use labrys_host::CLIENTS;
 use labrys_simulator::message::{ANY_WORDS, Intent, Message, SAME_MESSAGE_NS, matches};
@@ -43,7 +43,7 @@ struct Rule {
 
 /// The rules of each action, in the order in which they are tried. Each comment names the bugs that
 /// the rules below it look for.
-const RULES: [Rule; 14] = [
+const RULES: [Rule; 19] = [
     // Work that is half done.
     Rule { is_request: true, action: Kill, is_after: true, same: Same::Path },
     // A job that was taken, but not begun.
@@ -65,6 +65,14 @@ const RULES: [Rule; 14] = [
     Rule { is_request: false, action: Cut, is_after: false, same: Same::Name },
     Rule { is_request: true, action: Cut, is_after: false, same: Same::Name },
     Rule { is_request: true, action: Cut, is_after: true, same: Same::Path },
+    // A retry of a write that succeeded, by a client that gives up after a reset.
+    Rule { is_request: true, action: Error, is_after: true, same: Same::Name },
+    Rule { is_request: true, action: Error, is_after: true, same: Same::UnlessStored },
+    Rule { is_request: true, action: Close, is_after: true, same: Same::Name },
+    // An error that is taken for a success, or for a missing object.
+    Rule { is_request: true, action: Error, is_after: false, same: Same::Name },
+    // A write that overtakes its own retry, or what has followed that.
+    Rule { is_request: true, action: Late, is_after: false, same: Same::Name },
     // A lease that expires under its holder, and a caller that gives up.
     Rule { is_request: true, action: Stall, is_after: false, same: Same::Name },
     Rule { is_request: false, action: Stall, is_after: false, same: Same::Name },
@@ -91,6 +99,8 @@ struct Site<'a> {
     /// Whether the server has written to a file between the request and the reply.
     is_stored: bool,
     is_poll: bool,
+    /// Whether it continues a request, as a body does.
+    is_later_part: bool,
     /// The sender's previous request, and its last two that were stored. Polls do not count. A
     /// reply has the path of its request.
     path: [String; 3],
@@ -105,6 +115,13 @@ impl Site<'_> {
         let is_tried_at_request =
             action == Cut && self.message.request.is_some() && self.message.receiver != CLIENTS;
         if self.message.is_request != is_request || is_tried_at_request {
+            return None;
+        }
+        let spoils_reply = matches!(action, Error | Close | Late);
+        if spoils_reply && (self.is_later_part || self.message.receiver == CLIENTS) {
+            return None;
+        }
+        if action == Error && !self.message.is_http {
             return None;
         }
         let at = MessagePoint { is_after, message: self.name.clone(), skipped: self.skipped };
@@ -147,7 +164,7 @@ pub(super) struct Listing {
     /// The points, the most promising first.
     pub points: Vec<SweepPoint>,
     /// The faults that are no points, for the list of what was not checked.
-    pub left_out: Option<String>,
+    pub left_out: Vec<String>,
 }
 
 /// Lists the points of the `second` execution. The `first` shows which words are only data, and
@@ -155,7 +172,26 @@ pub(super) struct Listing {
 pub(super) fn list(first: &[Message], idle: &[Message], second: &[Message]) -> Listing {
     let sites = sites(first, idle, second);
     let points = points(&sites);
-    Listing { left_out: left_out(&sites, &points), points }
+    let left_out = left_out(&sites, &points).into_iter().chain(without_errors(&sites)).collect();
+    Listing { left_out, points }
+}
+
+/// Names the roles to which no request could get an error.
+fn without_errors(sites: &[Site<'_>]) -> Option<String> {
+    let requests = sites.iter().map(|site| site.message).filter(|message| message.is_request);
+    let mut roles: BTreeSet<&str> = requests.clone().map(|request| &*request.receiver).collect();
+    roles.remove(CLIENTS);
+    for request in requests.filter(|request| request.is_http) {
+        roles.remove(&*request.receiver);
+    }
+    let roles: Vec<&str> = roles.into_iter().collect();
+    (!roles.is_empty()).then(|| {
+        format!(
+            "errors as replies of {}: only plain HTTP can get them. Other requests meet a close, \
+             and arrive late",
+            roles.join(", ")
+        )
+    })
 }
 
 /// Describes the faults that only an equivalent message gets. Polls are not worth a mention.
@@ -223,10 +259,11 @@ fn sites<'a>(first: &[Message], idle: &[Message], second: &'a [Message]) -> Vec<
         let skipped = earlier.map(|(_, count)| count).sum();
         *counts.entry(message.names()).or_default() += 1;
         let previous = last_on.insert(message.connection, message);
-        let is_rest_of_reply = previous.is_some_and(|previous| {
+        let is_later_part = previous.is_some_and(|previous| {
             let is_soon = message.time_ns - previous.time_ns < SAME_MESSAGE_NS;
-            is_soon && !previous.is_request && !message.is_request
+            is_soon && previous.is_request == message.is_request
         });
+        let is_rest_of_reply = is_later_part && !message.is_request;
         // A server may write between two parts of a reply, or between the replies to a pipeline.
         let follows_write = is_rest_of_reply
             && previous.is_some_and(|previous| message.disk_writes > previous.disk_writes);
@@ -245,6 +282,7 @@ fn sites<'a>(first: &[Message], idle: &[Message], second: &'a [Message]) -> Vec<
             skipped,
             is_stored,
             is_poll,
+            is_later_part,
             // The driver's requests have none.
             path: path_of_request.get(&message.connection).cloned().unwrap_or_default(),
         });
@@ -318,6 +356,7 @@ mod tests {
                 request: None,
                 connection: ["10.0.0.1:1".parse().unwrap(); 2],
                 is_request: true,
+                is_http: false,
                 time_ns: second * 1_000_000_000,
                 disk_writes,
             };
@@ -443,7 +482,8 @@ mod tests {
     fn faults_that_are_no_points_are_counted() {
         let left_out = |kinds: &[&str], idle: &[&str]| {
             let messages = conversation(kinds);
-            list(&messages, &conversation(idle), &messages).left_out
+            let notes = list(&messages, &conversation(idle), &messages).left_out;
+            notes.into_iter().find(|note| note.contains("such as"))
         };
         assert_eq!(left_out(&["GET a", "PUT b!"], &[]), None);
         assert_eq!(left_out(&["GET a"; 30], &["GET a"]), None);

@@ -112,6 +112,7 @@ impl Execution {
             } else {
                 BTreeMap::new()
             },
+            copied: Vec::new(),
             online_checker: None,
             stalls: None,
             busy_loops: None,
@@ -135,6 +136,7 @@ impl Execution {
             }
         }
         supervision.visible = environment::visible(&supervision, &here, config, system, &variables);
+        super::temporary_files::lend(&mut supervision, config, system);
         let host = request.scratch.as_ref().map(|scratch| RunDirectory::open(&scratch.host));
         supervision.hidden = environment::hidden(
             host.transpose()?.as_ref().unwrap_or(directory),

@@ -9,6 +9,7 @@ mod execution;
 mod gap;
 mod kept_programs;
 mod recording;
+mod temporary_files;
 
 use std::path::Path;
 use std::time::Duration;

@@ -110,6 +110,9 @@ impl<'a> Checkup<'a> {
             };
         }
         step!("start the nodes", start);
+        if self.cluster.members.iter().any(|member| member.description.join.is_some()) {
+            step!("form one cluster", form_one_cluster);
+        }
         match self.workload {
             Some(Source::None) => {}
             Some(_) => {
@@ -145,6 +148,34 @@ impl<'a> Checkup<'a> {
         set_up_and_start(self.cluster, self.within).await?;
         let names = self.cluster.node_names().join(", ");
         works(format!("ready after {:.1} s: {names}", began.elapsed().as_secs_f64()))
+    }
+
+    /// A node that was turned away may go on as a cluster of its own, or wait for ever.
+    async fn form_one_cluster(&mut self) -> StepResult {
+        let key = self.next_key();
+        let has_registers = self.workload.is_none();
+        let is_written =
+            has_registers && matches!(self.perform(0, write(key, 7)).await, Outcome::Ok(_));
+        let deadline = Instant::now() + WARM_UP_TIMEOUT.min(self.within);
+        loop {
+            let mut problem = self.cluster.has_one_leader(TIMEOUT).await?.err();
+            for (node, (name, _)) in self.cluster.client_nodes().iter().enumerate() {
+                // A node that refuses the read may only be a follower.
+                if is_written && self.perform(node, read(key)).await == Outcome::Ok(Value::Nil) {
+                    problem = Some(format!("{name} does not learn what the first node was sent"));
+                }
+            }
+            let Some(problem) = problem else {
+                return works("no node leads or answers on its own");
+            };
+            if Instant::now() >= deadline {
+                return fails(format!(
+                    "{problem}, so the nodes have not formed one cluster. See in their logs why a \
+                     `join` has failed"
+                ));
+            }
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
     }
 
     /// Returns an unused key. Each step takes one, so that the steps are independent.

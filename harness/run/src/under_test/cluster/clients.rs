@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use async_trait::async_trait;
 use labrys_catalog::clients::{ClusterSettings, Endpoints};
-use labrys_catalog::description::{ClientKind, Variables, oracles};
+use labrys_catalog::description::{ChosenDriver, ClientKind, Login, Variables, oracles};
 use labrys_catalog::system::System;
 use labrys_checker::observer::Observation;
 use labrys_config::invalid;
@@ -207,6 +207,17 @@ fn described_clients(
 ) -> Result<Arc<dyn ClientFactory>> {
     match (&system.description.client, &system.protocol) {
         (ClientKind::Program(command), _) => {
+            let python_path = python_path(settings)?;
+            let driver = system.description.driver.as_ref().map(|chosen| {
+                let scratch = settings.scratch.as_deref().context("a driver needs a directory")?;
+                let program = python_directory(scratch).join("labrys_client.py");
+                // Do not rewrite it: a client may be reading it.
+                if !program.exists() {
+                    std::fs::write(&program, chosen.driver.program())?;
+                }
+                anyhow::Ok((chosen, program))
+            });
+            let driver = driver.transpose()?;
             let of_node = |(address, variables): (&String, &Variables)| {
                 // Clients run on this machine, so they use the local copy of the description's
                 // files.
@@ -216,7 +227,12 @@ fn described_clients(
                     variables.set("program", settings.program.to_string_lossy());
                 }
                 variables.set_words(&system.description.words);
-                ProgramCommand { address: address.clone(), command: variables.fill_line(command) }
+                let mut command = variables.fill_line(command);
+                if let Some((chosen, program)) = &driver {
+                    let plan = driver_plan(system, chosen, endpoints, settings, &variables);
+                    command.extend([program.display().to_string(), plan.to_string()]);
+                }
+                ProgramCommand { address: address.clone(), command }
             };
             let commands =
                 endpoints.addresses.iter().zip(&endpoints.variables).map(of_node).collect();
@@ -226,7 +242,12 @@ fn described_clients(
                 .environment
                 .extend(search_path(&system.description).map(|path| ("PATH", path.into())));
             programs.environment.push((crate::under_test::node::NO_BYTECODE, "1".into()));
-            programs.environment.extend(python_path(settings)?.map(|path| ("PYTHONPATH", path)));
+            programs.environment.extend(python_path.map(|path| ("PYTHONPATH", path)));
+            // Not in the plan, because every user of the machine can read a command line.
+            if let (Some(_), Some(variables)) = (&driver, endpoints.variables.first()) {
+                let password = system.description.login.filled(variables).password;
+                programs.environment.extend(password.map(|it| ("LABRYS_PASSWORD", it.into())));
+            }
             programs.own_file = assertions_directory(settings)
                 .map(|directory| (oracles::ASSERTIONS_VARIABLE, directory));
             programs.echoes_arguments = !settings.has_own_workload;
@@ -243,4 +264,25 @@ fn described_clients(
             Err(invalid("client", format!("unknown protocol `{name}`")).into())
         }
     }
+}
+
+/// Returns what `sdk/python/labrys/drivers.py` reads, for the client of the node with `variables`.
+fn driver_plan(
+    system: &System,
+    chosen: &ChosenDriver,
+    endpoints: &Endpoints,
+    settings: &ClusterSettings,
+    variables: &Variables,
+) -> serde_json::Value {
+    let node =
+        |variables: &Variables| ["{node}", "{address}", "{port}"].map(|it| variables.fill(it));
+    serde_json::json!({
+        "own": node(variables),
+        "nodes": endpoints.variables.iter().map(node).collect::<Vec<_>>(),
+        "workload": settings.workload,
+        "consistency": settings.consistency,
+        "is_attached": settings.running.is_some(),
+        "login": Login { password: None, ..system.description.login.filled(variables) },
+        "settings": chosen.settings_for(variables),
+    })
 }

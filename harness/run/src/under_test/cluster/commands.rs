@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use labrys_catalog::description::{Description, Question, Request};
-use labrys_host::{Host, HostError};
+use labrys_catalog::description::{Description, Login, Question, Request};
+use labrys_host::{Host, HostError, as_user};
 
 use super::Cluster;
 use crate::under_test::node::search_directories;
@@ -55,7 +55,8 @@ impl Cluster {
         let fill = |request: &Request| Request {
             send: self.variables[node].fill(&request.send),
             expect: self.variables[node].fill_pattern(&request.expect),
-            port: request.port,
+            get: request.get.as_ref().map(|path| self.variables[node].fill(path)),
+            ..request.clone()
         };
         match question {
             Question::Command(line) => HealthCheck::Command(
@@ -66,6 +67,7 @@ impl Cluster {
                 address: self.addresses[node].clone(),
                 from: self.settings.observer_address,
                 requests: requests.iter().map(fill).collect(),
+                login: self.members[node].description.login.filled(&self.variables[node]),
             },
         }
     }
@@ -92,7 +94,9 @@ impl Cluster {
     /// Expands a `prepare` command. Like the daemon, it runs in the node's directory.
     pub(super) fn preparing_line(&self, node: usize, line: &[String]) -> CommandLine {
         let directory = self.variables[node].fill("{directory}");
-        CommandLine { directory, ..self.line(node, line) }
+        let mut line = CommandLine { directory, ..self.line(node, line) };
+        line.words.splice(..0, as_user(self.members[node].description.user.as_deref()));
+        line
     }
 }
 
@@ -137,7 +141,7 @@ pub(super) fn is_missing(error: &HostError) -> bool {
 #[derive(Clone)]
 pub(super) enum HealthCheck {
     Command(Arc<dyn Host>, CommandLine),
-    Requests { address: String, from: Option<IpAddr>, requests: Vec<Request> },
+    Requests { address: String, from: Option<IpAddr>, requests: Vec<Request>, login: Login },
 }
 
 impl HealthCheck {
@@ -153,12 +157,12 @@ impl HealthCheck {
                     outcome => Ok(outcome.map_err(|error| error.to_string())),
                 }
             }
-            HealthCheck::Requests { address, from, requests } => {
+            HealthCheck::Requests { address, from, requests, login } => {
                 for request in requests {
                     let outcome =
-                        tokio::time::timeout(within, request.perform(&address, from)).await;
+                        tokio::time::timeout(within, request.perform(&address, from, &login)).await;
                     if let Err(error) = outcome.unwrap_or_else(|_| Err(anyhow!("no reply"))) {
-                        let sent = request.send.lines().next().unwrap_or_default();
+                        let sent = request.first_line();
                         return Ok(Err(format!(
                             "the node at {address} was asked `{sent}`: {error}"
                         )));

@@ -279,6 +279,30 @@ impl Cluster {
         }
     }
 
+    /// Checks that the first node of a group leads or, if Labrys cannot tell, that it is ready.
+    pub(crate) async fn can_be_joined(&self, node: usize, timeout: Duration) -> Result<Readiness> {
+        let _ = self.stays_up().await?;
+        let member = &self.members[node];
+        if let Some(mut source) = self.protocol_source(node) {
+            let leads = source.status(None, timeout).await.is_ok_and(|status| status.leads());
+            return Ok(leads.ok_or("it does not lead".to_owned()));
+        }
+        if let Some(leads) = &member.description.leads {
+            return self.health_check(node, leads).ask(timeout).await;
+        }
+        let position = self.client_nodes().iter().position(|(name, _)| *name == self.name(node));
+        let (None, Some(probe), Some(position)) =
+            (&member.description.ready, &self.settings.probe, position)
+        else {
+            return self.is_up(node, timeout).await;
+        };
+        let Ok(mut client) = self.clients.open(0, position).await else {
+            return Ok(Err("it has no client".to_owned()));
+        };
+        let outcome = client.invoke(probe, timeout).await.without_fields();
+        Ok(outcome.is_answer().ok_or(outcome.to_string()))
+    }
+
     /// Checks that every node without a status is up, and that those without a `ready` command
     /// answer the workload's probe if they have clients.
     async fn serves(&self, timeout: Duration) -> Result<Readiness> {

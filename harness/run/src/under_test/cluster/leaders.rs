@@ -105,7 +105,10 @@ impl Cluster {
 
     /// Checks that in each group `leads` succeeds on exactly one node. After a partition, it may
     /// succeed on two for a while, until the deposed leader notices its replacement.
-    pub(super) async fn has_one_leader(&self, timeout: Duration) -> Result<Readiness> {
+    pub(in crate::under_test) async fn has_one_leader(
+        &self,
+        timeout: Duration,
+    ) -> Result<Readiness> {
         let names = self.node_names();
         for (group, _) in self.groups_with_leads() {
             let of_group = self.of_group(group.start);

@@ -1,1 +1,0 @@
-../garage/client.py
