@@ -7,7 +7,7 @@
 //! a suspect if it does best, or if its check says nothing.
 
 use labrys_history::Operation;
-use labrys_search::budget::Meter;
+use labrys_search::budget::{Budget, Meter};
 use labrys_search::{Machine, Mention};
 use rustc_hash::FxHashSet;
 
@@ -22,6 +22,8 @@ use crate::types::verdict::{CheckVerdict, Evidence, MinimalOperation, NonLineari
 const RECENT: usize = 64;
 /// Maximum number of suspects of a violation. Each takes a check of its partition.
 const SUSPECTS_LIMIT: usize = 24;
+/// Maximum number of suspects that a sentence names.
+const NAMED_LIMIT: usize = 3;
 
 /// Checks the operations of one partition, among which the one with this index has been given an
 /// unknown outcome. Returns `None` if the model cannot say what that operation might have done.
@@ -171,36 +173,67 @@ pub(super) fn narrow<'h>(
     open.iter().any(|found| !found.suspects.is_empty())
 }
 
+/// What the check of a partition shows once the outcome of a suspect is unknown.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Mended {
+    /// The model cannot say, or there was no time to ask.
+    Untested,
+    OutOfTime,
+    /// The end of the shortest prefix that is not linearizable.
+    Until(u64),
+    Wholly,
+}
+
+fn mended(suspect: u64, part: &[Operation], context: &Context<'_>, recheck: Recheck<'_>) -> Mended {
+    if Meter::new(context.budget).check_time().is_err() {
+        return Mended::Untested;
+    }
+    let mut part = part.to_vec();
+    for operation in part.iter_mut().filter(|operation| operation.invoke_index() == suspect) {
+        *operation = operation.without_completion();
+    }
+    let Some(verdict) = recheck(&part, suspect, context) else { return Mended::Untested };
+    match (verdict.validity, verdict.all_evidence().next()) {
+        (Validity::Valid, _) => Mended::Wholly,
+        (_, Some(Evidence::NonLinearizable(next))) => Mended::Until(next.prefix_end),
+        _ => Mended::OutOfTime,
+    }
+}
+
 fn narrow_one(
     found: &mut NonLinearizable,
     part: &[Operation],
     context: &Context<'_>,
     recheck: Recheck<'_>,
 ) {
-    // The end of the shortest prefix that is not linearizable without the result of a suspect.
-    let reach = |suspect: &MinimalOperation| {
-        Meter::new(context.budget).check_time().ok()?;
-        let mend = |operation: &Operation<'_>| operation.invoke_index() == suspect.operation;
-        let mended: Vec<Operation> = part
-            .iter()
-            .map(|one| if mend(one) { one.without_completion() } else { *one })
-            .collect();
-        let verdict = recheck(&mended, suspect.operation, context)?;
-        match (verdict.validity, verdict.all_evidence().next()) {
-            (Validity::Valid, _) => Some(u64::MAX),
-            (_, Some(Evidence::NonLinearizable(next))) => Some(next.prefix_end),
-            _ => None,
-        }
-    };
-    let reaches: Vec<Option<u64>> = found.suspects.iter().map(reach).collect();
-    let best = reaches.iter().flatten().copied().max().filter(|&best| best > found.prefix_end);
-    let mut reaches = reaches.into_iter();
-    found.suspects.retain(|_| reaches.next().flatten().is_none_or(|reach| Some(reach) == best));
+    let mut results = Vec::new();
+    for (number, suspect) in found.suspects.iter().enumerate() {
+        // A search that does not end must leave time for the other suspects. The first is the
+        // likeliest, and gets a third.
+        let shares = if number == 0 { 3 } else { (found.suspects.len() - number) as u32 };
+        let time = context.budget.time.map(|(clock, limit)| {
+            let now = clock().min(limit);
+            (clock, now + (limit - now) / shares)
+        });
+        let context = Context { budget: Budget { time, ..context.budget }, ..*context };
+        results.push(mended(suspect.operation, part, &context, recheck));
+    }
+    let best = results.iter().copied().max().unwrap_or(Mended::Untested);
+    let mut results = results.into_iter();
+    found.suspects.retain(|_| match results.next() {
+        Some(Mended::Untested) | None => true,
+        // An order is found far sooner than a refutation.
+        Some(Mended::OutOfTime) => best != Mended::Wholly,
+        Some(result) => result == best && best > Mended::Until(found.prefix_end),
+    });
     found.suspects.sort_unstable_by_key(|suspect| suspect.operation);
     if found.suspects.iter().all(|suspect| suspect.operation == found.operation) {
         return found.suspects.clear();
     }
     let names: Vec<String> =
         found.suspects.iter().map(|one| format!("#{}", one.operation)).collect();
-    found.what += &format!(" The wrong result may be that of {}.", names.join(" or "));
+    found.what += &match names.len() {
+        ..=NAMED_LIMIT => format!(" The wrong result may be that of {}.", names.join(" or ")),
+        many => format!(" The wrong result may be that of any of {many} operations."),
+    };
 }

@@ -378,6 +378,7 @@ mod tests {
             description,
             text: String::new(),
             directory: PathBuf::new(),
+            unpacked_in: PathBuf::new(),
             files: Vec::new(),
             program: None,
             protocol: None,

@@ -142,15 +142,22 @@ fn check_mended(
     changed: u64,
     context: &Context<'_>,
 ) -> Option<CheckVerdict> {
-    let mut model = ProgramModel::new(original.program, operations, context.budget).ok()?;
-    let verdict = search(&mut model, operations, context).ok()?;
-    model.expect_running().ok()?;
+    let checked =
+        ProgramModel::new(original.program, operations, context.budget).and_then(|mut model| {
+            let verdict = search(&mut model, operations, context)?;
+            model.expect_running().map(|()| (model, verdict))
+        });
+    let (model, verdict) = match checked {
+        Ok(checked) => checked,
+        Err(Stop::OutOfTime) => return Some(out_of_budget(Linearizable::NAME, "")),
+        Err(Stop::Failed(_)) => return None,
+    };
     let Call { operation, was_accepted, .. } = &model.calls[*model.call_of.get(&changed)? as usize];
     let changes = |other: &Call| {
         other.operation.f() == operation.f() && other.has_changed_state.load(Ordering::Relaxed)
     };
     // A model that refuses every update without a result cannot say what it might have done.
-    let is_telling = verdict.validity == Validity::Valid
+    let is_telling = verdict.validity != Validity::Invalid
         || was_accepted.load(Ordering::Relaxed)
         || !original.calls.iter().any(changes);
     is_telling.then_some(verdict)
