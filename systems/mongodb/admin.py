@@ -19,4 +19,4 @@ pymongo.MongoClient(node, directConnection=True).admin.command(
     "replSetInitiate", {"_id": "labrys", "members": members, "settings": settings}
 )
 # Creating the collection also waits until the first primary is elected.
-pymongo.MongoClient(sys.argv[3].split(","), replicaSet="labrys", w="majority").labrys.create_collection("values")
+pymongo.MongoClient(sys.argv[3].split(","), replicaSet="labrys", w="majority").labrys.create_collection("labrys")

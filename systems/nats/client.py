@@ -43,7 +43,7 @@ async def prepare(timeout):
         replicas = int(drivers.settings.get("replicas", min(len(drivers.servers), 3)))
         await js.add_stream(name=STREAM, subjects=[f"{STREAM}.>"], num_replicas=replicas, **KIND)
     except nats.errors.Error:
-        pass
+        return
     may_lack_stream = False
 
 def suspect_stream():
@@ -55,6 +55,8 @@ async def harmless(call):
     try:
         return await call
     except (OSError, nats.errors.Error) as error:
+        if isinstance(error, nats.errors.NoRespondersError):
+            suspect_stream()
         raise labrys.Fail(repr(error))
 
 async def publish(subject, value, revision=None):
@@ -113,8 +115,9 @@ async def fetch(subject, offset):
             message = await js.get_msg(STREAM, seq=max(offset, 1), subject=subject, next=True)
             records.append([message.seq, json.loads(message.data)])
             offset = message.seq + 1
-    except NotFoundError:
-        pass
+    except NotFoundError as error:
+        if error.err_code == STREAM_NOT_FOUND:
+            suspect_stream()
     return records
 
 async def dequeue(key):

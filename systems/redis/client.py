@@ -4,7 +4,7 @@ from labrys import drivers
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-LOGIN = {"username": drivers.user or drivers.settings.get("user"), "password": drivers.password or drivers.settings.get("password")}
+LOGIN = {"username": drivers.user or drivers.settings.get("user"), "password": drivers.password}
 TLS = {"ssl": True, "ssl_check_hostname": False, "ssl_ca_certs": drivers.ca, "ssl_certfile": drivers.certificate, "ssl_keyfile": drivers.key}
 # In each script, KEYS[1] is the register, KEYS[2] its lock, and KEYS[3] the last fencing token issued for that lock.
 HELD = "if redis.call('GET', KEYS[2]) ~= ARGV[1] then return false end "

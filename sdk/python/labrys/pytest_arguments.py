@@ -56,3 +56,8 @@ def address(node: pytest.Item | pytest.Collector, directory: os.PathLike[str]) -
 def has_skip_decorator(item: pytest.Item) -> bool:
     """Returns whether a decorator of `unittest` skips the test. Those leave no mark."""
     return any(getattr(getattr(item, owner, None), "__unittest_skip__", False) for owner in ("obj", "cls"))
+
+
+def unmaskable(name: str) -> str:
+    """Returns what stands for a test in the notes, where a secret that is also a word of its name would be masked."""
+    return name.encode().hex()

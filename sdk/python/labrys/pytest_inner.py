@@ -17,7 +17,7 @@ from _pytest.runner import runtestprotocol
 
 from . import pytest_coverage
 from .cluster import PROTOCOL, ClusterError, call_run, place_in_source
-from .pytest_arguments import address, has_skip_decorator
+from .pytest_arguments import address, has_skip_decorator, unmaskable
 
 # Escaped once more, such a piece stays far below the limit of a call.
 _NOTE_CHARS = 1 << 20
@@ -32,7 +32,8 @@ def _call(call: str, **fields: Any) -> Any:
 
 def _note(**fields: Any) -> None:
     # The line before may be incomplete, if its process was killed.
-    line = "\n" + json.dumps(fields, default=repr) + "\n"
+    # Labrys would not recognize a secret in escapes.
+    line = "\n" + json.dumps(fields, default=repr, ensure_ascii=False).encode(errors="backslashreplace").decode() + "\n"
     for start in range(0, len(line), _NOTE_CHARS):
         _call("note", text=line[start : start + _NOTE_CHARS])
 
@@ -41,6 +42,7 @@ class _Inner:
     def __init__(self, is_shared: bool) -> None:
         self._is_shared = is_shared
         self._stderr = os.dup(2)  # No capture redirects this one.
+        self.is_in_member = False
         self._item: Any = None
         self._raised: pytest.ExceptionInfo[BaseException] | None = None
         self._skipping_fixture: str | None = None
@@ -69,16 +71,16 @@ class _Inner:
     def pytest_runtest_protocol(self, item: pytest.Item, nextitem: pytest.Item | None) -> bool:
         """Runs a test once. A plugin that repeats it does so outside, where each attempt gets a new cluster."""
         if self._is_shared and not _call("begin-test", name=address(item, item.config.rootpath)):
-            item.session._setupstate.teardown_exact(nextitem)
+            teardown = pytest.CallInfo.from_call(lambda: item.session._setupstate.teardown_exact(nextitem), "teardown")
+            if teardown.excinfo is not None:
+                _call("finish", failure={"error": teardown.excinfo.typename, "message": teardown.excinfo.exconly()})
             return True
         self._item = item
         self._skipping_fixture = None
         time_left_s = _call("hello", protocol=PROTOCOL)["time_left_ms"] / 1000
         faulthandler.dump_traceback_later(max(time_left_s, 0.001), file=self._stderr)
         runtestprotocol(item, nextitem=nextitem)
-        if self._is_shared:
-            faulthandler.cancel_dump_traceback_later()
-            _call("end-test")
+        self.is_in_member = self._is_shared
         return True
 
     @pytest.hookimpl(hookwrapper=True)
@@ -99,7 +101,7 @@ class _Inner:
         if failure is not None:
             _call("finish", failure=failure)
         data = config.hook.pytest_report_to_serializable(config=config, report=report)
-        test = address(self._item, config.rootpath)
+        test = unmaskable(address(self._item, config.rootpath))
         skip = {"skipping_fixture": self._skipping_fixture, "has_skip_decorator": has_skip_decorator(self._item)}
         _note(test=test, report={**data, "sections": []}, failure=failure, **skip)
         if report.sections:
@@ -111,7 +113,7 @@ class _Inner:
             return
         reason = str(getattr(excinfo.value, "msg", "interrupted"))
         _call("finish", failure={"error": "Exit", "message": reason})
-        _note(test=address(self._item, self._item.config.rootpath), exit_reason=reason)
+        _note(test=unmaskable(address(self._item, self._item.config.rootpath)), exit_reason=reason)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_report_teststatus(self) -> tuple[str, str, str]:
@@ -121,6 +123,21 @@ class _Inner:
         # What remains to be printed is the summary of a session that the user has not started.
         sys.stdout.flush()
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
+
+
+class _Between:
+    """Lets Labrys restore a shared cluster, outside the timers that other plugins put around a test."""
+
+    def __init__(self, inner: _Inner) -> None:
+        self._inner = inner
+
+    @pytest.hookimpl(hookwrapper=True, tryfirst=True)
+    def pytest_runtest_protocol(self) -> Iterator[None]:
+        yield
+        if self._inner.is_in_member:
+            self._inner.is_in_member = False
+            faulthandler.cancel_dump_traceback_later()
+            _call("end-test")
 
 
 def _failure(report: pytest.TestReport, raised: pytest.ExceptionInfo[BaseException] | None) -> dict[str, Any]:
@@ -145,7 +162,8 @@ def main() -> None:
     os.chdir(plan["directory"])
     directory = os.getcwd()
     measurement = plan["coverage"] and pytest_coverage.start(plan["coverage"])
-    code = pytest.main([*tests, *options], plugins=[_Inner(plan["is_shared"])])
+    inner = _Inner(plan["is_shared"])
+    code = pytest.main([*tests, *options], plugins=[inner, _Between(inner)])
     if measurement:
         _note(coverage=pytest_coverage.stop(measurement, directory))
     sys.exit(code)

@@ -23,7 +23,7 @@ from . import pytest_coverage
 from .checking import Error, _program
 from .cluster import PROTOCOL, Cluster, call_run
 from .parts import this_run
-from .pytest_arguments import address, has_skip_decorator, passed_on
+from .pytest_arguments import address, has_skip_decorator, passed_on, unmaskable
 
 _IS_INSIDE = "LABRYS_CONTROL" in os.environ
 
@@ -247,7 +247,7 @@ def _run(first: pytest.Item, is_alone: bool) -> None:
     result = _call_labrys(config, _request(scope, items, options))
     members = {member["name"]: member for member in result["tests"]}
     notes: dict[str, list[dict[str, Any]]] = {}
-    for line in result["notes"].splitlines():
+    for line in result["notes"].split("\n"):
         with contextlib.suppress(json.JSONDecodeError):  # Its process was killed meanwhile.
             note = json.loads(line)
             if "coverage" in note:
@@ -259,7 +259,7 @@ def _run(first: pytest.Item, is_alone: bool) -> None:
         # If the inner pytest has stopped early, the next test that is left out begins a new group.
         if name in members or item is first or not members:
             own = members.get(name, result)
-            item.stash[_ATTEMPT] = _Attempt(own["passed"], own["message"], result["output"], notes.get(name, []))
+            item.stash[_ATTEMPT] = _Attempt(own["passed"], own["message"], result["output"], notes.get(unmaskable(name), []))
 
 
 def _request(scope: Any, items: list[pytest.Item], options: dict[str, Any]) -> dict[str, Any]:

@@ -88,9 +88,7 @@ fn step_of(effect: &Effect, nodes: &[String]) -> Option<StoryStep> {
                 TrapAction::Close => {
                     format!("finds its connection closed {moment} its request takes effect")
                 }
-                TrapAction::Late => {
-                    "finds its connection closed, and its request arrives late".to_owned()
-                }
+                TrapAction::Late => "sees its request fail, which then arrives late".to_owned(),
             };
             (StepKind::Fault(vec![node.to_owned()]), format!("{node} {what}"))
         }

@@ -64,6 +64,7 @@ pub const DRIVERS: &[Driver] = &[
             "conditional-write",
             "ranges.py",
         ],
+        settings: &[("reads", &["linearizable", "serializable"])],
         has_native_twin: true,
         ..PLAIN
     },
@@ -123,6 +124,13 @@ pub const DRIVERS: &[Driver] = &[
         home: "redis",
         package: Some("redis==8.2.1"),
         workloads: &["register", "lock", "set"],
+        settings: &[
+            ("sentinel", &[]),
+            ("primary-name", &[]),
+            ("cluster", &["true", "false"]),
+            ("user", &[]),
+            ("password", &[]),
+        ],
         has_native_twin: true,
         ..PLAIN
     },
@@ -243,10 +251,8 @@ impl Description {
         let is_further = |workload: &String| {
             workload != labrys_workloads::register::NAME && driver.workloads.contains(&&**workload)
         };
-        if !driver.has_native_twin {
-            driver.check(settings).map_err(|problem| format!("`client.{name}`: {problem}"))?;
-        }
         if !driver.has_native_twin || !is_native {
+            driver.check(settings).map_err(|problem| format!("`client.{name}`: {problem}"))?;
             if self.other_client.is_some() {
                 return Err(format!(
                     "the client `{name}` is a program here, so it cannot have an `other-client`. \

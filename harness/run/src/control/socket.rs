@@ -127,6 +127,11 @@ impl ControlSocket {
         *lock(&self.served.renewed) = Instant::now();
     }
 
+    /// Stops the time limit until it is renewed, for work that has deadlines of its own.
+    pub fn suspend_time_limit(&self) {
+        *lock(&self.served.renewed) = Instant::now() + Duration::from_hours(24);
+    }
+
     /// Undoes the faults of a test, and waits for the cluster. Returns whether another test can use
     /// it: not after a violation, or if its nodes are no longer those of the description.
     pub async fn restore_cluster(&self) -> Result<bool> {

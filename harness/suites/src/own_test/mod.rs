@@ -126,7 +126,7 @@ async fn answer(
             return Ok(Err(CallError::refused("no test has begun. Call `begin-test` first")));
         }
         TestCall::EndTest => {
-            socket.renew_time_limit();
+            socket.suspend_time_limit();
             tally.end_member()?;
             tally.is_cluster_broken = !socket.restore_cluster().await?;
             socket.renew_time_limit();

@@ -87,7 +87,7 @@ impl<'a> Tally<'a> {
 
     /// Returns whether the member is to run.
     pub fn begin_member(&mut self, name: String) -> Result<bool> {
-        if self.config.finished_tests.contains(&secrets::mask(&name)) {
+        if self.config.finished_tests.contains(&name) {
             return Ok(false);
         }
         if self.is_cluster_broken {
@@ -221,7 +221,8 @@ impl<'a> Tally<'a> {
             self.running.pop().expect("the command has not ended");
         let Judgement { mut problems, assumptions, not_checked, .. } = judgement;
         let ended = EndedTest {
-            name: secrets::mask(&name),
+            // Not masked, because the runner finds the test by it, and prints it anyway.
+            name: name.clone(),
             failure: finish.failure.as_ref().map(excerpt),
             findings: problems.iter().map(|problem| finding(&name, problem)).collect(),
             report: masked(finish.report),

@@ -71,6 +71,9 @@ impl FromStr for MessagePoint {
     fn from_str(text: &str) -> Result<MessagePoint, String> {
         match text.split_once(' ') {
             Some((moment @ ("before" | "after"), message)) => {
+                // `messages.txt` says after a tab which are requests.
+                let message = message.replace("\t(request)", "");
+                let message = message.as_str();
                 let (message, number) = message.rsplit_once(" #").unwrap_or((message, "1"));
                 let number: NonZeroU32 = number
                     .parse()

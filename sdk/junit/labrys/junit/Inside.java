@@ -61,6 +61,9 @@ final class Inside implements TestExecutionListener {
         return last.startsWith("#") ? name + "[" + last.substring(1) + "]" : name;
     }
 
+    /** Returns a hash of the name that shows a test's arguments, without the identities of objects. */
+    static String labelOf(String displayName) { return Integer.toHexString(displayName.replaceAll("(@|\\$\\$Lambda|/0x)[0-9a-f$]*", "").hashCode()); }
+
     /** Begins a test, or aborts it if it is not for this cluster. */
     static void begin(ExtensionContext test, Optional<ExtensionContext> group) {
         if (!nameOf(group.orElse(test)).equals(greeting.get("test").text())) throw new TestAbortedException();
@@ -74,6 +77,8 @@ final class Inside implements TestExecutionListener {
 
     @Override
     public void executionFinished(TestIdentifier ended, TestExecutionResult result) {
+        // A channel closes if its thread has been interrupted.
+        Thread.interrupted();
         boolean isCurrent = ended.getUniqueId().equals(current);
         Throwable thrown = result.getThrowable().orElse(null);
         if (result.getStatus() == TestExecutionResult.Status.FAILED) {
@@ -83,7 +88,7 @@ final class Inside implements TestExecutionListener {
         } else if (thrown != null && (isCurrent || ended.isContainer())) {
             call("finish", "report", Map.of("kind", Outcome.ABORTED, "text", cut(String.valueOf(thrown.getMessage()))));
         } else if (isCurrent) {
-            call("finish", "report", Map.of("kind", Outcome.PASSED));
+            call("finish", "report", Map.of("kind", Outcome.PASSED, "label", labelOf(ended.getDisplayName())));
         }
         if (isCurrent && isMember) {
             watchdog.cancel();

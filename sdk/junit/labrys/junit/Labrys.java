@@ -80,7 +80,7 @@ public final class Labrys implements BeforeAllCallback, BeforeEachCallback, Invo
         } else {
             outcome = Outcome.of(test, List.of(test.getUniqueId()), placement.keys);
         }
-        outcome.passOn(Inside.nameOf(test));
+        outcome.passOn(test);
     }
 
     private Placement placementOf(ExtensionContext test) {
@@ -96,6 +96,8 @@ public final class Labrys implements BeforeAllCallback, BeforeEachCallback, Invo
             if (parts.length < 2) throw new IllegalArgumentException("`" + setting + "` has no value. Write KEY=VALUE");
             annotated.put(parts[0], parts[1].matches("true|false|-?[0-9]+(\\.[0-9]+)?") ? Json.parse(parts[1]).value() : parts[1]);
         }
+        // The invocations of a parameterized test have its annotations too.
+        if (context.getParent().flatMap(ExtensionContext::getElement).equals(context.getElement())) context = context.getParent().orElseThrow();
         return new Placement(annotated, annotation.shared() ? Optional.of(context) : Optional.empty());
     }
 

@@ -37,14 +37,26 @@ record Outcome(Json json) {
     /** The switches, as properties and as variables. */
     private static final Map<String, String> SWITCHES =
         Map.of("labrys.sim", "LABRYS_SIM", "labrys.seed", "LABRYS_SEED", "labrys.seeds", "LABRYS_SEEDS", "labrys.date", "LABRYS_DATE");
-    /** The properties of the JDK and of the runners. Many differ from one start to the next, which a simulated run must not. */
-    private static final String OTHERS_PROPERTIES = "(java|jdk|sun|os|user|file|path|line|native|stdin|stdout|stderr|surefire|maven|env"
-        + "|org\\.gradle|idea|labrys|guice|library|classworlds|picocli)\\..*|basedir|localRepository|test";
+    /** The properties of the runners. Many differ from one start to the next, which a simulated run must not. */
+    private static final String RUNNERS_PROPERTIES = "(surefire|maven|env|org\\.gradle|idea|labrys|guice|library|classworlds|picocli)\\..*"
+        + "|basedir|localRepository|test|java\\.io\\.tmpdir|java\\.security\\.manager";
+    /** Those that a JVM sets itself, unless they are among its options. */
+    private static final String JDK_PROPERTIES = "(java|jdk|sun|os|user|file|path|line|native|stdin|stdout|stderr)\\..*";
+    /** JUnit's settings after `junit.jupiter.` that change what a test does. An extension cannot list those that are set. */
+    private static final String SETTINGS = "conditions.deactivate extensions.autodetection.enabled extensions.autodetection.include "
+        + "extensions.autodetection.exclude testinstance.lifecycle.default testmethod.order.default testclass.order.default "
+        + "execution.order.random.seed displayname.generator.default params.displayname.default execution.timeout.mode "
+        + "execution.timeout.thread.mode.default execution.timeout.default execution.timeout.testable.method.default "
+        + "execution.timeout.test.method.default execution.timeout.testtemplate.method.default execution.timeout.lifecycle.method.default";
 
     /** Runs the tests with these IDs, which are `scope` or lie within it. */
     static Outcome of(ExtensionContext scope, List<String> ids, Map<String, Object> keys) {
         try {
             List<String> command = java(scope.getRequiredTestClass());
+            for (String setting : SETTINGS.split(" ")) {
+                String name = "junit.jupiter." + setting;
+                scope.getConfigurationParameter(name).ifPresent(value -> command.add("-D" + name + "=" + value));
+            }
             command.add(Inside.class.getName());
             command.addAll(ids);
             Map<String, Object> request = Map.of(
@@ -61,8 +73,9 @@ record Outcome(Json json) {
         }
     }
 
-    /** Ends the test with this name as it has ended inside. */
-    void passOn(String test) {
+    /** Ends a test as it has ended inside. */
+    void passOn(ExtensionContext context) {
+        String test = Inside.nameOf(context);
         Json ended = json.get("tests").list().stream().filter(member -> member.get("name").text().equals(test)).findAny().orElse(json);
         Json report = ended.get("report");
         String kind = report.isNull() ? "" : report.get("kind").text();
@@ -72,6 +85,10 @@ record Outcome(Json json) {
         if (!message.isEmpty()) throw withoutStack(new AssertionError(message));
         if (kind.equals(ABORTED)) throw new TestAbortedException(report.get("text").text());
         if (!kind.equals(PASSED)) throw withoutStack(new AssertionError("labrys: the test has not run on the cluster"));
+        if (!report.get("label").isNull() && !report.get("label").text().equals(Inside.labelOf(context.getDisplayName()))) {
+            String advice = "The arguments must be the same, and in the same order, in each JVM: use a List, not a Set";
+            throw withoutStack(new AssertionError("labrys: the test had other arguments on the cluster. " + advice));
+        }
     }
 
     /** The stack that matters is in the message. */
@@ -110,10 +127,10 @@ record Outcome(Json json) {
         command.addAll(List.of("-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"));
         for (String option : ManagementFactory.getRuntimeMXBean().getInputArguments()) {
             // The port of a debugger could not be reached in there.
-            if (!option.startsWith("-D") && !option.contains("jdwp")) command.add(option);
+            if (!option.matches("-D(" + RUNNERS_PROPERTIES + ")(=.*)?") && !option.contains("jdwp")) command.add(option);
         }
         for (String name : new TreeSet<>(System.getProperties().stringPropertyNames())) {
-            if (!name.matches(OTHERS_PROPERTIES)) command.add("-D" + name + "=" + System.getProperty(name));
+            if (!name.matches(RUNNERS_PROPERTIES + "|" + JDK_PROPERTIES)) command.add("-D" + name + "=" + System.getProperty(name));
         }
         command.addAll(List.of("-cp", String.join(File.pathSeparator, classPath(test))));
         return command;

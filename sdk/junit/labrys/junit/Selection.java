@@ -25,6 +25,6 @@ public final class Selection implements TestExecutionListener {
 
     /** Returns the IDs of the selected methods of a class, also of those in its nested classes. */
     static List<String> below(String id) {
-        return methods == null ? List.of(id) : methods.stream().filter(method -> method.startsWith(id + "/")).toList();
+        return methods == null ? List.of(id) : methods.stream().filter(method -> (method + "/").startsWith(id + "/")).toList();
     }
 }

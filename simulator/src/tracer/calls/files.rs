@@ -22,7 +22,7 @@ use crate::device::Notice;
 use crate::tracer::clock::{ClockKind, MICROSECOND, SECOND};
 use crate::tracer::memory::{Address, Buffer, Pointer};
 use crate::tracer::sandbox::REPLACED;
-use crate::tracer::sys::{self, FileId, Readable};
+use crate::tracer::sys::{self, FileId, Readable, Tid};
 use crate::tracer::world::{Wait, identity};
 use crate::{Config, places};
 
@@ -134,9 +134,15 @@ impl Files {
     /// The kernel would report other users' files as owned by 65534. Even that can change a run:
     /// Python allocates an object for so large an integer, which shifts later addresses, and Celery
     /// names its queues after addresses.
-    fn owner(&self, device: u64, id: u32) -> u32 {
+    ///
+    /// That is also the ID of `nobody`, so a thread that runs as that user gets the real answer.
+    fn owner(&self, device: u64, id: u32, asker: Tid) -> u32 {
         const UNMAPPED: u32 = 65_534;
-        if self.is_machine(device) || id == UNMAPPED { 0 } else { id }
+        let is_nobody = || {
+            let map = std::fs::read_to_string(format!("/proc/{asker}/uid_map")).unwrap_or_default();
+            map.split_whitespace().next().and_then(|inside| inside.parse().ok()) == Some(UNMAPPED)
+        };
+        if self.is_machine(device) || id == UNMAPPED && !is_nobody() { 0 } else { id }
     }
 
     /// Returns the virtual value of an inotify(7) cookie, assigned in order of first use.
@@ -251,7 +257,7 @@ pub fn fstatat(
         stat.st_dev = makedev(0, call.files.device(device));
         stat.st_ino = call.files.inode(device, inode);
         [stat.st_uid, stat.st_gid] =
-            [stat.st_uid, stat.st_gid].map(|id| call.files.owner(device, id));
+            [stat.st_uid, stat.st_gid].map(|id| call.files.owner(device, id, call.tid));
         let modified = modification_time(call, Named { directory, path }, file, real);
         let times = [modified, modified, call.files.stamps.change_time(file, modified)];
         [stat.st_atime, stat.st_mtime, stat.st_ctime] = times.map(|time| time.tv_sec);
@@ -290,7 +296,7 @@ pub fn statx(
     stat.stx_dev_minor = call.files.device(device);
     stat.stx_ino = call.files.inode(device, inode);
     [stat.stx_uid, stat.stx_gid] =
-        [stat.stx_uid, stat.stx_gid].map(|id| call.files.owner(device, id));
+        [stat.stx_uid, stat.stx_gid].map(|id| call.files.owner(device, id, call.tid));
     let time = modification_time(call, Named { directory, path }, file, real);
     for stamp in [&mut stat.stx_atime, &mut stat.stx_btime, &mut stat.stx_mtime] {
         (stamp.tv_sec, stamp.tv_nsec) = (time.tv_sec, time.tv_nsec as u32);

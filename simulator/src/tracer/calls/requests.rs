@@ -39,7 +39,7 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
         }
         Request::Repair(name) => {
             world.messages.traps.retain(|trap| trap.name != name);
-            if let Some((_, TrapAction::Late)) = world.messages.fired.get(&name) {
+            if world.messages.fired.contains_key(&name) {
                 world.network.release_request(&name, now_ns);
             }
             world.network.set_rule(name, None, now_ns);

@@ -49,11 +49,11 @@ pub fn around(
 fn spoil(call: &mut Call<'_>, socket: SocketId, trap: &Trap) {
     let fate = match trap.action {
         TrapAction::Late => Fate::Late(trap.name.clone()),
-        _ if trap.is_after => Fate::Delivered,
+        _ if trap.is_after => Fate::Delivered(trap.name.clone()),
         _ => Fate::Dropped,
     };
     let failed_request =
-        if trap.action == TrapAction::Error { &call.pending.bytes[..] } else { &[] };
+        if trap.action == TrapAction::Close { &[] } else { &call.pending.bytes[..] };
     call.world.network.spoil(socket, fate, failed_request, call.world.now_ns);
 }
 

@@ -203,7 +203,7 @@ impl Network {
     /// that and is HTTP, an error comes first.
     pub fn spoil(&mut self, id: SocketId, fate: Fate, failed_request: &[u8], now_ns: i64) {
         let Some((index, _)) = self.sockets[&id].end else { return };
-        let answer = spoil::error_for(failed_request, &fate, self.prefers_429);
+        let answer = spoil::Answer::to(failed_request, &fate, self.prefers_429);
         let dial = || Err(Errno::CONNREFUSED);
         let mut wire =
             Wire { links: &mut self.links, now_ns, scratch: &mut self.scratch, dial: &dial };

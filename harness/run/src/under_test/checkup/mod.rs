@@ -166,6 +166,11 @@ impl<'a> Checkup<'a> {
                 }
             }
             let Some(problem) = problem else {
+                if !is_written
+                    && self.cluster.members.iter().all(|it| it.description.leads.is_none())
+                {
+                    return limited("not tested: that takes `leads`, or a write of a register");
+                }
                 return works("no node leads or answers on its own");
             };
             if Instant::now() >= deadline {

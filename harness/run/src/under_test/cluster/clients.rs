@@ -244,8 +244,9 @@ fn described_clients(
             programs.environment.push((crate::under_test::node::NO_BYTECODE, "1".into()));
             programs.environment.extend(python_path.map(|path| ("PYTHONPATH", path)));
             // Not in the plan, because every user of the machine can read a command line.
-            if let (Some(_), Some(variables)) = (&driver, endpoints.variables.first()) {
-                let password = system.description.login.filled(variables).password;
+            if let (Some((chosen, _)), Some(variables)) = (&driver, endpoints.variables.first()) {
+                let own = chosen.settings_for(variables).remove("password");
+                let password = system.description.login.filled(variables).password.or(own);
                 programs.environment.extend(password.map(|it| ("LABRYS_PASSWORD", it.into())));
             }
             programs.own_file = assertions_directory(settings)
@@ -276,6 +277,8 @@ fn driver_plan(
 ) -> serde_json::Value {
     let node =
         |variables: &Variables| ["{node}", "{address}", "{port}"].map(|it| variables.fill(it));
+    let mut own_settings = chosen.settings_for(variables);
+    own_settings.remove("password");
     serde_json::json!({
         "own": node(variables),
         "nodes": endpoints.variables.iter().map(node).collect::<Vec<_>>(),
@@ -283,6 +286,6 @@ fn driver_plan(
         "consistency": settings.consistency,
         "is_attached": settings.running.is_some(),
         "login": Login { password: None, ..system.description.login.filled(variables) },
-        "settings": chosen.settings_for(variables),
+        "settings": own_settings,
     })
 }

@@ -172,6 +172,8 @@ impl Cluster {
             ImageNode { description, variables, host_name, environment, search_path, images }
                 .install(&process)?;
             words.insert(0, Launcher::Start.path(name).to_string_lossy().into_owned());
+        } else {
+            words.splice(..0, labrys_host::as_user(description.user.as_deref()));
         }
         let began = Instant::now();
         loop {
