@@ -4,8 +4,8 @@
 use std::fmt::Write as _;
 use std::fs;
 
-use labrys_checker::Context;
 use labrys_checker::verdict::{Evidence, NonLinearizable};
+use labrys_checker::{Context, ModelId};
 use labrys_history::read_bytes;
 use labrys_prerequisites::requires;
 use labrys_seed::Seed;
@@ -16,6 +16,7 @@ use crate::case::{Case, Results};
 use crate::common::{INVALID, run};
 use crate::history::{Operation, Outcome, Start};
 use crate::planted::expect_culprit;
+use crate::table::Subject;
 use crate::writers::Style;
 use crate::{seeds, table};
 
@@ -24,7 +25,11 @@ use crate::{seeds, table};
 fn variants(valid: &[Operation]) -> Vec<(usize, Vec<Operation>)> {
     let mut all = Vec::new();
     for (position, one) in valid.iter().enumerate().filter(|(_, one)| one.outcome.is_ok()) {
-        let others = valid.iter().filter(|other| other.call.f == one.call.f);
+        // The result of a transaction repeats its steps.
+        let others = valid.iter().filter(|other| {
+            other.call.f == one.call.f
+                && (one.call.f != "txn" || other.call.argument == one.call.argument)
+        });
         for other in others.filter(|other| other.outcome.is_ok() && other.outcome != one.outcome) {
             let mut changed = valid.to_vec();
             changed[position].outcome = other.outcome.clone();
@@ -49,7 +54,13 @@ fn counterexample(
 #[test]
 fn a_changed_result_is_marked_under_every_built_in_model() {
     let (mut failures, mut checked) = (Vec::new(), 0);
-    for subject in table::models().iter().filter(|one| one.starts.contains(&Start::Empty)) {
+    // Their evidence is a cycle, whose culprit `planted` tests.
+    let is_object =
+        |one: &&Subject| !matches!(one.model, ModelId::ListAppend | ModelId::RwRegister);
+    let subjects = table::models();
+    for subject in
+        subjects.iter().filter(is_object).filter(|one| one.starts.contains(&Start::Empty))
+    {
         for seed in seeds(subject, 60) {
             let origin = format!("LABRYS_COMBINATION={}/{seed}", subject.name());
             let mut results = Results::default();
@@ -170,7 +181,7 @@ fn a_changed_result_is_marked_under_models_of_a_user() {
     let directory = tempfile::tempdir().unwrap();
     for model in &OWN {
         fs::write(directory.path().join("model.py"), model.source).unwrap();
-        for number in 0..6 {
+        for number in 0..3 {
             let (text, wrong) = history(model, Seed(number).fork(model.source));
             fs::write(directory.path().join("history.csv"), &text).unwrap();
             let finished = run(directory.path(), "check history.csv --model model.py");

@@ -74,11 +74,13 @@ fn the_sender_and_the_server_see_what_each_fault_promises() {
         let campaign = format!(
             "system = '.'\nseed = 1\ntime-limit = '2s'\ncommand = ['sh', '-c', '{DRIVER}; sleep 0.3']\n\
              faults = [{{ at-ms = 100, duration-ms = 900, kind = 'message', target = 'shop', \
-             action = '{action}', point = '{moment} shop to bank: POST /charge' }}]"
+             action = '{action}', point = '{moment} shop to bank: POST …' }}]"
         );
         fs::write(service.path().join("test.toml"), campaign).unwrap();
-        let nodes =
-            run(service.path(), "sim test.toml").expect_code(0).run_directory().join("nodes");
+        let nodes = run(service.path(), "sim test.toml --json")
+            .expect_code(0)
+            .run_directory()
+            .join("nodes");
         let log = |node: &str| fs::read_to_string(nodes.join(node).join("stdout.log")).unwrap();
         let (shop, bank) = (log("shop"), log("bank"));
         let others: Vec<&str> = shop.lines().filter(|line| *line != "got 200").collect();

@@ -59,7 +59,7 @@ start = ["python3", "{system}/server.py", "{address}", "{system}", "{data}"]
 ready = [{ get = "/health" }]
 client.http = { read = "GET /{key}", write = "PUT /{key} {value}" }
 login = { user = "ann", password = "anns-secret", ca = "ca.pem", certificate = "ca.pem", key = "key.pem" }
-defaults = { nodes = 1, time-limit = "1s", concurrency = 2, recovery-timeout = "5s" }
+defaults = { date = "tomorrow", nodes = 1, time-limit = "1s", concurrency = 2, recovery-timeout = "5s" }
 "#;
 
 #[requires("python3", "openssl")]
@@ -70,7 +70,7 @@ fn a_server_that_needs_another_user_tls_and_a_password_needs_no_code() {
         "req -x509 -newkey rsa:2048 -nodes -subj /CN=test -days 3650 -keyout key.pem -out ca.pem";
     finish(Command::new("openssl").args(recipe.split(' ')).current_dir(system.path()))
         .expect_code(0);
-    for testbed in ["test", "sim --date tomorrow"] {
+    for testbed in ["test", "sim"] {
         let line = format!("{testbed} --system . --nemesis none");
         let finished = run(system.path(), &line).expect_code(0);
         assert!(!finished.printed().contains("anns-secret"));
@@ -97,10 +97,8 @@ while True: server.accept()[0].close()
     let description = "port = 4000\njoin = ['{first}']\nready = ['test', '-e', '{shared}/ready']\n\
                        start = ['python3', '{system}/server.py', '{shared}', '{address}']";
     let system = project(&[("system.toml", description), ("server.py", server)]);
-    let line = "sim --system . --nodes 3 --nemesis none --time-limit 1s --workload none";
-    let finished = run(system.path(), line);
-    assert!(!finished.printed().contains("turned away"), "{}", finished.printed());
-    assert!(finished.run_directory().join("verdict.json").exists());
+    let line = "sim --system . --nodes 3 --nemesis pause --time-limit 5s --workload none --seed 1";
+    run(system.path(), line).expect_words(&["no-crashes"]).expect_code(0);
 }
 
 #[test]

@@ -130,7 +130,11 @@ impl<'b> Behaviour<'b> {
             Some(Some(next)) => matches!(step(&next), Some(None)),
             answer => answer.is_some(),
         };
-        model.is_pure(call) || self.states.iter().any(is_refused)
+        // A read that finds nothing may be legal everywhere, if data can expire.
+        let is_idle = || step(&self.states[0]).flatten().as_ref() == Some(&self.states[0]);
+        model.is_pure(call)
+            || self.states.iter().any(is_refused)
+            || !model.is_well_known() && is_idle()
     }
 }
 

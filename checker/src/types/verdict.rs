@@ -77,7 +77,7 @@ impl Reading {
 
 impl Verdict {
     /// The version written by this release.
-    pub const SCHEMA: u32 = 5;
+    pub const SCHEMA: u32 = 6;
 
     /// Combines the verdicts of several checkers.
     #[must_use]

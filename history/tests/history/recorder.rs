@@ -150,7 +150,7 @@ fn an_event_gets_the_next_index_and_the_time_of_the_clock() {
     assert_eq!(
         text,
         "{\"index\":0,\"time_ns\":5,\"process\":3,\"kind\":\"invoke\",\"f\":\"write\",\"key\":7,\
-         \"value\":1,\"labrys-history\":7}\n\
+         \"value\":1,\"labrys-history\":8}\n\
          {\"index\":1,\"time_ns\":15,\"process\":3,\"kind\":\"info\",\"f\":\"write\",\"key\":7,\
          \"value\":null,\"error\":{\"$keyword\":\"timed-out\"}}\n"
     );
