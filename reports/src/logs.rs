@@ -229,30 +229,60 @@ fn timed(text: &str, origin_ns: i128, end_ns: u64) -> Vec<(i64, &str)> {
     } else {
         (first_ns + ZONE_STEP_NS / 2).div_euclid(ZONE_STEP_NS) * ZONE_STEP_NS
     };
-    let start_ns = first_ns - zone_ns;
-    let mut time_ns = start_ns;
+    // The earliest and the latest time that a line's stamp allows.
+    let mut period_ns = (first_ns - zone_ns, first_ns - zone_ns);
     let line = |line| {
-        let rest_of_run = time_ns - SECOND_NS..i128::from(end_ns) + ZONE_STEP_NS;
+        let rest_of_run = period_ns.0 - SECOND_NS..i128::from(end_ns) + ZONE_STEP_NS;
         let in_seconds = || {
             let ns = unix_seconds_ns(line)? - origin_ns;
-            rest_of_run.contains(&ns).then_some(ns + SECOND_NS - 1)
+            rest_of_run.contains(&ns).then_some((ns, ns + SECOND_NS - 1))
         };
         let stamped = timestamp(line).map(|(unix_ns, at)| {
-            // A line in whole seconds goes to the end of its second, so it never precedes its cause.
             let has_fraction = line.as_bytes()[at].iter().any(|byte| b".,".contains(byte));
-            unix_ns - origin_ns - zone_ns + if has_fraction { 0 } else { SECOND_NS - 1 }
+            let ns = unix_ns - origin_ns - zone_ns;
+            (ns, if has_fraction { ns } else { ns + SECOND_NS - 1 })
         });
-        // A clock that was set back must not take all earlier lines with it.
-        time_ns = stamped.or_else(in_seconds).filter(|ns| *ns >= start_ns).unwrap_or(time_ns);
-        (time_ns.clamp(i64::MIN.into(), i64::MAX.into()) as i64, line)
+        period_ns = stamped.or_else(in_seconds).unwrap_or(period_ns);
+        (period_ns, line)
     };
-    let mut lines: Vec<_> = text.lines().filter(|line| !line.trim().is_empty()).map(line).collect();
-    let mut next_ns = i64::MAX;
-    for (time_ns, _) in lines.iter_mut().rev() {
-        next_ns = next_ns.min(*time_ns);
-        *time_ns = next_ns;
-    }
+    let periods: Vec<_> = text.lines().filter(|line| !line.trim().is_empty()).map(line).collect();
+    // A line in whole seconds comes as late as it can, so that it never precedes its cause.
+    let mut next_ns = i128::MAX;
+    let latest = |((from_ns, to_ns), line)| {
+        next_ns = next_ns.clamp(from_ns, to_ns);
+        (next_ns.clamp(i64::MIN.into(), i64::MAX.into()) as i64, line)
+    };
+    let mut lines: Vec<_> = periods.into_iter().rev().map(latest).collect();
+    lines.reverse();
+    keep_order(&mut lines);
     lines
+}
+
+/// Changes as few times as possible, so that they ascend. A clock may have jumped either way, so
+/// those of a longest ascending subsequence stay, and each other line follows the one before.
+fn keep_order(lines: &mut [(i64, &str)]) {
+    // By length: the least time at which a subsequence ends.
+    let mut ends_ns: Vec<i64> = Vec::new();
+    let mut lengths = Vec::with_capacity(lines.len());
+    for &(time_ns, _) in lines.iter() {
+        let shorter = ends_ns.partition_point(|&end_ns| end_ns <= time_ns);
+        match ends_ns.get_mut(shorter) {
+            Some(end_ns) => *end_ns = time_ns,
+            None => ends_ns.push(time_ns),
+        }
+        lengths.push(shorter + 1);
+    }
+    let mut wanted = ends_ns.len();
+    let mut stays = vec![false; lines.len()];
+    for position in (0..lines.len()).rev() {
+        stays[position] = lengths[position] == wanted;
+        wanted -= usize::from(stays[position]);
+    }
+    let mut last_ns = stays.iter().position(|&stays| stays).map_or(0, |first| lines[first].0);
+    for ((time_ns, _), stays) in lines.iter_mut().zip(stays) {
+        last_ns = if stays { *time_ns } else { last_ns };
+        *time_ns = last_ns;
+    }
 }
 
 /// Reads Unix seconds in parentheses, as in `71:signal-handler (1798548882) Received
@@ -413,11 +443,12 @@ mod tests {
 
     #[test]
     fn the_order_of_a_file_is_kept() {
-        let stamps = ["57.250", "57", "57.750", "58", "59.500", "59.400", "01.000", "59.600"];
+        let stamps =
+            ["57.250", "57", "57.750", "58", "59.400", "59.900", "01.000", "59.600", "59.700"];
         let log = stamps.map(|seconds| format!("2026/11/21 05:33:{seconds} a\n")).concat();
         let times: Vec<i64> =
             timed(&log, ORIGIN_NS, 1).iter().map(|(at, _)| at / 1_000_000).collect();
-        assert_eq!(times, [1_250, 1_750, 1_750, 2_999, 3_400, 3_400, 3_400, 3_600]);
+        assert_eq!(times, [1_250, 1_750, 1_750, 2_999, 3_400, 3_400, 3_400, 3_600, 3_700]);
     }
 
     #[test]

@@ -6,10 +6,12 @@
 //! that mends the history; if several are, it moves the first violation furthest. An operation stays
 //! a suspect if it does best, or if its check says nothing.
 
-use labrys_history::Operation;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use labrys_history::{Operation, Value};
 use labrys_search::budget::{Budget, Meter};
 use labrys_search::{Machine, Mention};
-use rustc_hash::FxHashSet;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::erased::AnyModel;
 use super::impasse::with_allowance;
@@ -159,6 +161,15 @@ pub(super) fn narrow<'h>(
     let operations = operations();
     let prepared = model.prepared(&operations);
     let model = prepared.as_deref().unwrap_or(model);
+    let blamed: FxHashSet<u64> = open.iter().map(|found| found.operation).collect();
+    let key_of: FxHashMap<u64, Option<Value>> = (operations.iter())
+        .filter(|operation| blamed.contains(&operation.invoke_index()))
+        .map(|operation| (operation.invoke_index(), model.partition(operation)))
+        .collect();
+    let mut parts: FxHashMap<Option<Value>, Vec<Operation>> = FxHashMap::default();
+    for operation in &operations {
+        parts.entry(model.partition(operation)).or_default().push(*operation);
+    }
     with_allowance(&Meter::new(context.budget), operations.len(), |meter| {
         let context = Context {
             budget: meter.budget(),
@@ -167,11 +178,8 @@ pub(super) fn narrow<'h>(
             ..Context::default()
         };
         for found in &mut open {
-            let blamed = operations.iter().find(|one| one.invoke_index() == found.operation);
-            let key = blamed.and_then(|blamed| model.partition(blamed));
-            let is_of_key = |operation: &&Operation| model.partition(operation) == key;
-            let part: Vec<Operation> = operations.iter().filter(is_of_key).copied().collect();
-            narrow_one(found, &part, &context, recheck);
+            let part = key_of.get(&found.operation).map_or(&[][..], |key| &parts[key]);
+            narrow_one(found, part, &context, recheck);
         }
     });
     open.iter().any(|found| !found.suspects.is_empty())
@@ -196,7 +204,9 @@ fn mended(suspect: u64, part: &[Operation], context: &Context<'_>, recheck: Rech
     for operation in part.iter_mut().filter(|operation| operation.invoke_index() == suspect) {
         *operation = operation.without_completion();
     }
-    let Some(verdict) = recheck(&part, suspect, context) else { return Mended::Untested };
+    // A model may never have seen an operation without a result.
+    let verdict = catch_unwind(AssertUnwindSafe(|| recheck(&part, suspect, context)));
+    let Ok(Some(verdict)) = verdict else { return Mended::Untested };
     match (verdict.validity, verdict.all_evidence().next()) {
         (Validity::Valid, _) => Mended::Wholly,
         (_, Some(Evidence::NonLinearizable(next))) => Mended::Until(next.prefix_end),

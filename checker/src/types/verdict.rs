@@ -591,6 +591,14 @@ pub struct NonLinearizable {
     pub cut_short: Vec<CutShort>,
 }
 
+impl NonLinearizable {
+    /// Returns the index of the only suspect, or else that of the operation that no order explains.
+    #[must_use]
+    pub fn culprit(&self) -> u64 {
+        if let [suspect] = &self.suspects[..] { suspect.operation } else { self.operation }
+    }
+}
+
 /// A part of an explanation that is missing or incomplete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CutShort {
