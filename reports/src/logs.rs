@@ -427,7 +427,7 @@ mod tests {
         let log =
             "banner\n2026-11-21T03:33:55Z a\n\n2026-11-21T03:33:58Z panicked\n  at main.rs:12";
         let times: Vec<i64> =
-            timed(log, ORIGIN_NS, 1).iter().map(|(at, _)| at / 1_000_000_000).collect();
+            timed(log, ORIGIN_NS, 1).iter().map(|(at, _)| at.div_euclid(1_000_000_000)).collect();
         assert_eq!(times, [-1, -1, 2, 2]);
         assert_eq!(timed("no time\n12:30", ORIGIN_NS, 1), []);
     }

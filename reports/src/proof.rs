@@ -62,12 +62,12 @@ impl Shown {
 impl Part {
     /// Returns the part of the operation with this index in a violation of linearizability.
     pub fn of(index: u64, found: &NonLinearizable) -> Part {
-        let is_suspect = found.suspects.iter().any(|suspect| suspect.operation == index);
-        match found.suspects.len() {
-            0 if index == found.operation => Part::Culprit,
-            1 if is_suspect => Part::Culprit,
-            _ if is_suspect => Part::Candidate,
-            _ => Part::Premise,
+        if found.suspects.iter().any(|suspect| suspect.operation == index) {
+            Part::Candidate
+        } else if index == found.operation {
+            Part::Culprit
+        } else {
+            Part::Premise
         }
     }
 

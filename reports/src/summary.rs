@@ -198,7 +198,7 @@ fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>) {
         let part = one_line(&surviving::missing_part(cut_short));
         let _ = writeln!(out, "  Missing from this explanation: {part}");
     }
-    if let Some(location) = describe_location(proof.culprit(), &facts.inputs) {
+    if let Some(location) = describe_location(proof.operation, &facts.inputs) {
         let _ = writeln!(out, "  {location}");
     }
     served(out, facts, &violation.shown);

@@ -39,7 +39,7 @@ pub(crate) fn find(operations: &[Operation], index: u64) -> Option<usize> {
 /// Returns the event at which a reader should start looking for `evidence`.
 pub(crate) fn event_of(evidence: &Evidence) -> Option<u64> {
     match evidence {
-        Evidence::NonLinearizable(proof) => Some(proof.culprit()),
+        Evidence::NonLinearizable(proof) => Some(proof.operation),
         Evidence::Broken(broken) => broken.events.first().copied(),
         Evidence::Anomaly(anomaly) => {
             anomaly.transactions.first().map(|transaction| transaction.operation)

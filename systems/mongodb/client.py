@@ -2,7 +2,7 @@
 import pathlib, tempfile
 import labrys, pymongo
 from labrys import drivers
-from pymongo.errors import PyMongoError, ServerSelectionTimeoutError
+from pymongo.errors import OperationFailure, PyMongoError, ServerSelectionTimeoutError
 from pymongo.read_concern import ReadConcern
 
 w, level = drivers.settings.get("write-concern", "majority"), drivers.settings.get("read-concern", "linearizable")
@@ -17,7 +17,18 @@ if drivers.certificate:
     options.update(tlsCertificateKeyFile=f"/proc/self/fd/{both.fileno()}")
 mongo = pymongo.MongoClient([server.address for server in drivers.servers], w=int(w) if w.isdigit() else w, **options)
 values = mongo[drivers.settings.get("database", "labrys")]["labrys"]
+NOT_A_REPLICA_SET = 123
 reader = values.with_options(read_concern=ReadConcern(level))
+
+def find(key):
+    global reader
+    try:
+        return reader.find_one(key)
+    except OperationFailure as error:
+        # A server without replicas refuses `linearizable`, and has no other copy that could be newer.
+        if error.code == NOT_A_REPLICA_SET:
+            reader = values
+        raise
 
 def transact(steps):
     with mongo.start_session() as session:
@@ -40,7 +51,7 @@ def execute(op):
         if op.f == "txn":
             return transact(op.value)
         if op.f == "read":
-            return (reader.find_one(key) or {}).get("value", op.value)
+            return (find(key) or {}).get("value", op.value)
         try:
             # Look for a primary before sending the write, so that finding none is a definite failure. If the write itself raised this
             # error, it could come from the driver's retry, after a first attempt that took effect.

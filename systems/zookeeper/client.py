@@ -151,11 +151,16 @@ def watch(path, seconds):
     return {"first": first, "second": second, "notified": bool(seen), "third": get(path)[1]}
 
 def execute(op):
-    global deadline
+    global deadline, zk, is_connected, last_connected
     deadline, path = time.monotonic() + op.timeout * 0.9, f"/labrys-{op.key}"
     # Fail early while disconnected. Otherwise Kazoo would queue the request until it has reconnected.
     if not is_connected.wait(remaining() / 2):
+        # A server that has lost its data refuses a client that has seen more, for ever.
+        if time.monotonic() - last_connected > 10:
+            threading.Thread(target=zk.stop, daemon=True).start()
+            (zk, is_connected), last_connected = session(), time.monotonic()
         raise labrys.Fail("not connected")
+    last_connected = time.monotonic()
     if op.f == "txn":
         return transact(op.value)
     if op.f in ("acquire", "release", "write-if-held"):
@@ -186,4 +191,5 @@ def execute(op):
         write_if(path, op.value, None, "conflict")
 
 zk, is_connected = session()
+last_connected = time.monotonic()
 labrys.client(execute, reads=["read", "get", "watch"])

@@ -17,6 +17,7 @@ roles.shop = { start = ['python3', '{system}/shop.py'], port = 8081, clients = t
 const BANK: &str = r#"
 import http.server, sys
 class Bank(http.server.BaseHTTPRequestHandler):
+    def log_message(self, *_): pass
     def do_POST(self):
         charge = self.rfile.read(int(self.headers["Content-Length"])).decode()
         with open(sys.argv[1], "a+") as charges:
@@ -34,6 +35,7 @@ http.server.ThreadingHTTPServer(("", 8080), Bank).serve_forever()
 const SHOP: &str = r#"
 import http.client, http.server, time
 class Shop(http.server.BaseHTTPRequestHandler):
+    def log_message(self, *_): pass
     def do_POST(self):
         order, status = str(time.time_ns()), 500
         while status != 200:
@@ -81,7 +83,7 @@ fn the_sender_and_the_server_see_what_each_fault_promises() {
             .expect_code(0)
             .run_directory()
             .join("nodes");
-        let log = |node: &str| fs::read_to_string(nodes.join(node).join("stdout.log")).unwrap();
+        let log = |node: &str| fs::read_to_string(nodes.join(node).join("system.log")).unwrap();
         let (shop, bank) = (log("shop"), log("bank"));
         let others: Vec<&str> = shop.lines().filter(|line| *line != "got 200").collect();
         assert!(matches!(others[..], [one] if seen.contains(&one)), "{point}: {shop}");

@@ -71,6 +71,7 @@ const SAMPLES: &[(&str, [&str; 2], &str)] = &[
     ("hosts", ["{ hosts = { n1 = 'a' } }", "{ hosts = { n1 = 'b' } }"], "testbed = 'ssh'"),
     ("faults", [PAUSE, KILL], ""),
     ("own-faults", [OWN_A, OWN_B], ""),
+    ("finished-tests", ["['a']", "['b']"], ""),
     ("own-test", ["'a'", "'b'"], "command = ['a', 'b']"),
     ("needs", ["['pause']", "['kill']"], ""),
     ("spare-nodes", ["1", "2"], ""),

@@ -153,9 +153,7 @@ fn explained_verdict<'h>(
     let mut verdict = parts::check_operations(model, operations(), context)?;
     if verdict.validity == Validity::Invalid {
         parts::blame_failed_writes(model, &operations, &mut verdict);
-        if suspects::narrow(model, operations, &mut verdict, context, recheck) {
-            parts::restate(&mut verdict);
-        }
+        suspects::narrow(model, operations, &mut verdict, context, recheck);
     }
     Ok(verdict)
 }

@@ -205,16 +205,7 @@ pub(super) fn blame_failed_writes<'h>(
                 .collect();
             blame_failed_write(model, &of_key, key.as_ref(), proof);
         }
-    }
-    restate(verdict);
-}
-
-/// Brings the reasons of a verdict up to date with its evidence.
-pub(super) fn restate(verdict: &mut CheckVerdict) {
-    for partition in &mut verdict.partitions {
-        if let Some(first) = partition.evidence.first() {
-            partition.reason = first.summary();
-        }
+        partition.reason = partition.evidence[0].summary();
     }
     verdict.reason = summarize(&verdict.partitions, verdict.validity);
 }

@@ -24,8 +24,6 @@ use crate::types::verdict::{CheckVerdict, Evidence, MinimalOperation, NonLineari
 const RECENT: usize = 64;
 /// Maximum number of suspects of a violation. Each takes a check of its partition.
 const SUSPECTS_LIMIT: usize = 24;
-/// Maximum number of suspects that a sentence names.
-const NAMED_LIMIT: usize = 3;
 
 /// Checks the operations of one partition, among which the one with this index has been given an
 /// unknown outcome. Returns `None` if the model cannot say what that operation might have done.
@@ -140,14 +138,14 @@ impl<'b> Behaviour<'b> {
     }
 }
 
-/// Clears the suspects of `verdict` that other results vindicate. Returns whether any are left.
+/// Clears the suspects of `verdict` that other results vindicate.
 pub(super) fn narrow<'h>(
     model: &dyn AnyModel,
     operations: impl FnOnce() -> Vec<Operation<'h>>,
     verdict: &mut CheckVerdict,
     context: &Context<'_>,
     recheck: Recheck<'_>,
-) -> bool {
+) {
     let mut open: Vec<&mut NonLinearizable> = (verdict.partitions.iter_mut())
         .flat_map(|partition| &mut partition.evidence)
         .filter_map(|evidence| match evidence {
@@ -156,7 +154,7 @@ pub(super) fn narrow<'h>(
         })
         .collect();
     if open.is_empty() {
-        return false;
+        return;
     }
     let operations = operations();
     let prepared = model.prepared(&operations);
@@ -182,7 +180,6 @@ pub(super) fn narrow<'h>(
             narrow_one(found, part, &context, recheck);
         }
     });
-    open.iter().any(|found| !found.suspects.is_empty())
 }
 
 /// What the check of a partition shows once the outcome of a suspect is unknown.
@@ -233,21 +230,19 @@ fn narrow_one(
         results.push(mended(suspect.operation, part, &context, recheck));
     }
     let best = results.iter().copied().max().unwrap_or(Mended::Untested);
-    let mut results = results.into_iter();
-    found.suspects.retain(|_| match results.next() {
-        Some(Mended::Untested) | None => true,
+    let is_suspect = |result: &Mended| match *result {
+        Mended::Untested => true,
         // An order is found far sooner than a refutation.
-        Some(Mended::OutOfTime) => best != Mended::Wholly,
-        Some(result) => result == best && best > Mended::Until(found.prefix_end),
-    });
-    found.suspects.sort_unstable_by_key(|suspect| suspect.operation);
-    if found.suspects.iter().all(|suspect| suspect.operation == found.operation) {
-        return found.suspects.clear();
-    }
-    let names: Vec<String> =
-        found.suspects.iter().map(|one| format!("#{}", one.operation)).collect();
-    found.what += &match names.len() {
-        ..=NAMED_LIMIT => format!(" The wrong result may be that of {}.", names.join(" or ")),
-        many => format!(" The wrong result may be that of any of {many} operations."),
+        Mended::OutOfTime => best != Mended::Wholly,
+        result => result == best && best > Mended::Until(found.prefix_end),
     };
+    let mut are_suspects = results.iter().map(is_suspect).collect::<Vec<_>>().into_iter();
+    // One defect may cause several wrong results. Another operation then mends more than the first
+    // of them does, so that one is never cleared.
+    let first = found.operation;
+    found.suspects.retain(|one| are_suspects.next() == Some(true) || one.operation == first);
+    found.suspects.sort_unstable_by_key(|suspect| suspect.operation);
+    if found.suspects.len() < 2 {
+        found.suspects.clear();
+    }
 }

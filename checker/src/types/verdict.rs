@@ -563,7 +563,7 @@ pub struct NonLinearizable {
     /// one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub named: Vec<u64>,
-    /// The operations whose result may be the wrong one. Empty if only that of `operation` is.
+    /// The operations whose result may be the wrong one, with `operation`. Empty if it is alone.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub suspects: Vec<MinimalOperation>,
     /// A longest legal order that includes every operation completed before `prefix_end`; only its
@@ -589,14 +589,6 @@ pub struct NonLinearizable {
     /// The parts of this explanation that are missing or incomplete. The verdict itself is certain.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cut_short: Vec<CutShort>,
-}
-
-impl NonLinearizable {
-    /// Returns the index of the only suspect, or else that of the operation that no order explains.
-    #[must_use]
-    pub fn culprit(&self) -> u64 {
-        if let [suspect] = &self.suspects[..] { suspect.operation } else { self.operation }
-    }
 }
 
 /// A part of an explanation that is missing or incomplete.

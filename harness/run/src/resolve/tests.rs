@@ -216,10 +216,10 @@ fn the_workload_files_of_built_in_systems_are_among_their_files() {
         let system = find(name).unwrap_or_else(|error| panic!("{error}"));
         for workload in system.description.workloads.iter().filter(|name| name.ends_with(".py")) {
             count += 1;
-            assert!(
-                system.files.iter().any(|(file, _)| format!("{{system}}/{file}") == *workload),
-                "{workload}"
-            );
+            let of_driver =
+                system.description.driver.iter().flat_map(|it| it.driver.workload_files());
+            let mut files = system.files.iter().copied().chain(of_driver);
+            assert!(files.any(|(file, _)| format!("{{system}}/{file}") == *workload), "{workload}");
         }
     }
     assert!(count > 0);
@@ -257,7 +257,7 @@ fn a_user_description_is_a_file_or_a_directory() {
         .expect("written");
     let problem =
         find(&file.to_string_lossy()).err().map(|error| error.to_string()).unwrap_or_default();
-    assert!(problem.contains("unknown protocol `ftp` in `client`. Use etcd, "), "{problem}");
+    assert!(problem.contains("unknown protocol `ftp` in `client`. Use amqp, etcd, "), "{problem}");
 }
 
 #[test]

@@ -400,7 +400,7 @@ mod tests {
         let kinds = ["INCR visits!", "SET cart!"];
         let all = listed(&kinds, &[], &kinds);
         let actions: Vec<_> = all.iter().filter_map(|point| point.split(' ').next()).collect();
-        assert_eq!(actions[..8], ["kill", "delay", "cut", "stall"].repeat(2));
+        assert_eq!(actions[..12], ["kill", "delay", "cut", "close", "late", "stall"].repeat(2));
         assert!(all.contains(&"stall before db to app: reply to SET cart".to_owned()), "{all:?}");
     }
 
@@ -488,7 +488,7 @@ mod tests {
         assert_eq!(left_out(&["GET a", "PUT b!"], &[]), None);
         assert_eq!(left_out(&["GET a"; 30], &["GET a"]), None);
         let text = left_out(&["PUT b!"; 2], &[]).unwrap();
-        assert!(text.contains(": 5, such as `cut before app to db: PUT b #2`"), "{text}");
+        assert!(text.contains(": 7, such as `close after app to db: PUT b #2`"), "{text}");
     }
 
     #[test]
