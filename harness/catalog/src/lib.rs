@@ -5,7 +5,8 @@
 //! other files. Users describe their own systems the same way: `labrys test --system ./my-db.toml`.
 //!
 //! - `description`: the contents of a `system.toml`. `compose` derives one from a Compose file.
-//! - `clients`: the interface of a built-in client, and the clients themselves.
+//! - `clients`: the interface of a built-in client, and the clients themselves. `drivers` lists
+//!   those that are programs.
 //! - `system`: a description together with its client and its files. `load` finds one by name.
 //! - [`bugs`]: the known bugs of a system.
 //!
@@ -19,6 +20,8 @@ pub mod clients;
 pub mod compose;
 #[cfg(target_os = "linux")]
 pub mod description;
+#[cfg(target_os = "linux")]
+mod drivers;
 pub mod embedded;
 #[cfg(target_os = "linux")]
 pub mod load;

@@ -29,8 +29,7 @@ use serde::Deserialize;
 
 pub use self::availability::StaysAvailable;
 pub use self::container::{ContainerOptions, THIS_MACHINE};
-pub(crate) use self::driver::PROGRAM as DRIVER_PROGRAM;
-pub use self::driver::{ChosenDriver, DRIVERS, Driver};
+pub use self::driver::ChosenDriver;
 pub use self::login::Login;
 use self::oracles::LogPatterns;
 pub(crate) use self::paths::OWN_DIRECTORY;
@@ -39,6 +38,8 @@ pub use self::restart::RestartPolicy;
 pub use self::roles::{Member, Role};
 pub use self::states::NamedState;
 pub use self::variables::{OPERATION_VARIABLES, Variables};
+pub(crate) use crate::drivers::PROGRAM as DRIVER_PROGRAM;
+pub use crate::drivers::{DRIVERS, Driver};
 use labrys_config::files::parse_toml;
 use labrys_config::{ConfigError, OwnFaults, TestOptions, UserCommands};
 use labrys_workloads::WORKLOADS;
