@@ -132,7 +132,8 @@ const OWN: [Own; 3] = [
     },
     Own {
         source: "initial = 0\ndef step(state, op):\n    \
-                 if op.unknown or op.result == state: yield op.value if op.f == 'swap' else state\n",
+                 if op.unknown or op.result == state: \
+                 yield op.value if op.f == 'swap' else state\n",
         functions: [("swap", |n, value| (value, n)), ("get", |n, _| (n, n))],
     },
     Own {

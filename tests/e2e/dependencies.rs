@@ -27,7 +27,8 @@ class Bank(http.server.BaseHTTPRequestHandler):
         print("charged", charge, flush=True)
         self.send_response(200); self.send_header("Content-Length", "0"); self.end_headers()
     def do_GET(self):
-        self.send_response(200); self.end_headers(); self.wfile.write(open(sys.argv[1], "rb").read())
+        self.send_response(200); self.end_headers()
+        self.wfile.write(open(sys.argv[1], "rb").read())
 http.server.ThreadingHTTPServer(("", 8080), Bank).serve_forever()
 "#;
 
@@ -74,7 +75,8 @@ fn the_sender_and_the_server_see_what_each_fault_promises() {
     ] {
         let (action, moment) = point.split_once(' ').unwrap();
         let campaign = format!(
-            "system = '.'\nseed = 1\ntime-limit = '2s'\ncommand = ['sh', '-c', '{DRIVER}; sleep 0.3']\n\
+            "system = '.'\nseed = 1\ntime-limit = '2s'\n\
+             command = ['sh', '-c', '{DRIVER}; sleep 0.3']\n\
              faults = [{{ at-ms = 100, duration-ms = 900, kind = 'message', target = 'shop', \
              action = '{action}', point = '{moment} shop to bank: POST …' }}]"
         );

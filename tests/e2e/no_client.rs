@@ -58,8 +58,14 @@ user = "nobody"
 start = ["python3", "{system}/server.py", "{address}", "{system}", "{data}"]
 ready = [{ get = "/health" }]
 client.http = { read = "GET /{key}", write = "PUT /{key} {value}" }
-login = { user = "ann", password = "anns-secret", ca = "ca.pem", certificate = "ca.pem", key = "key.pem" }
-defaults = { date = "tomorrow", nodes = 1, time-limit = "1s", concurrency = 2, recovery-timeout = "5s" }
+defaults = { date = "tomorrow", nodes = 1, time-limit = "1s", recovery-timeout = "5s" }
+
+[login]
+user = "ann"
+password = "anns-secret"
+ca = "ca.pem"
+certificate = "ca.pem"
+key = "key.pem"
 "#;
 
 #[requires("python3", "openssl")]

@@ -2,9 +2,9 @@
 //!
 //! A search notices a wrong result only when some completion contradicts it, and that one may be
 //! right. [`possible`] lists the operations that take part in the contradiction and have a result.
-//! [`narrow`] checks the partition again for each, with its outcome unknown. If one result is wrong,
-//! that mends the history; if several are, it moves the first violation furthest. An operation stays
-//! a suspect if it does best, or if its check says nothing.
+//! [`narrow`] checks the partition again for each, with its outcome unknown. If one result is
+//! wrong, that mends the history; if several are, it moves the first violation furthest. An
+//! operation stays a suspect if it does best, or if its check says nothing.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -182,7 +182,9 @@ fn steps(facts: &Facts<'_>, logs: &Logs<'_>, test: &Test) -> Html {
                         tr.marker {
                             td.times { (facts.times.time(*at_ns)) }
                             th scope="row" {
-                                @if let Some(line) = stack.first() { (shortened(&line.at, LINE_CHARS)) }
+                                @if let Some(line) = stack.first() {
+                                    (shortened(&line.at, LINE_CHARS))
+                                }
                             }
                             td { "✗ the test fails" }
                         }

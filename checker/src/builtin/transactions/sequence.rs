@@ -2,7 +2,7 @@
 //! read. If the level requires real-time order, an operation that completed before another one was
 //! invoked comes first.
 //!
-//! The problem is NP-complete. A greedy depth-first search runs first, and takes O(n · concurrency) if
+//! The problem is NP-complete. A greedy depth-first search runs first, and takes O(n · clients) if
 //! it needs no backtracking, as is usual when timestamps reflect the commit order. It builds the
 //! order by *placing* one operation after another. Which operations may come next depends only on
 //! the set of placed operations, not on their order, because a value is overwritten only after all

@@ -30,8 +30,8 @@ const PATH: &str = "/run/labrys-control";
 /// of 1,024 files must leave some for the rest of the run.
 const MAX_CONNECTIONS: usize = 800;
 
-/// The time after its limit in which a test that hangs can print its stack. Rust may take seconds to
-/// read the names of the functions.
+/// The time after its limit in which a test that hangs can print its stack. Rust may take seconds
+/// to read the names of the functions.
 const GRACE: Duration = Duration::from_secs(5);
 
 /// A function that returns whether the history so far has a violation. It blocks.

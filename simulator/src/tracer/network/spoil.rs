@@ -77,7 +77,7 @@ fn error_for(request: &[u8], fate: &Fate, prefers_429: bool) -> Vec<u8> {
     if method == "HEAD" { head } else { head + &body }.into_bytes()
 }
 
-/// Returns whether `bytes` are only a reply such as `100 Continue`, after which the request goes on.
+/// Returns whether `bytes` are only the reply `100 Continue`, after which the request goes on.
 fn is_interim_reply(bytes: &[u8]) -> bool {
     let mut headers = [httparse::EMPTY_HEADER; 16];
     let mut reply = httparse::Response::new(&mut headers);
