@@ -164,7 +164,7 @@ def _with_findings(item: pytest.Item, reports: list[Any], attempt: _Attempt) -> 
     if "call" not in steps and all(report.passed for report in steps.values()):
         message = attempt.message or "labrys: the test has not run to its end on the cluster"
         text = "\n".join(filter(None, [message, attempt.output]))
-        keywords = dict.fromkeys(item.keywords, 1)
+        keywords: dict[str, Any] = dict.fromkeys(item.keywords, 1)
         return [*reports, pytest.TestReport(item.nodeid, item.location, keywords, "failed", text, "call", labrys_failure=None)]
     if attempt.passed:
         return reports
