@@ -20,7 +20,7 @@ pub(super) fn lend(supervision: &mut Config, config: &TestConfig, system: &Syste
     let mut texts = vec![system.text.clone(), config.finally.clone()];
     texts.extend(config.command.iter().chain(&config.option).cloned());
     let passed = labrys_sanitize::environment::passed(&system.description.pass_environment);
-    texts.extend(passed.into_iter().map(|(_, value)| value));
+    texts.extend(passed.into_values());
     if !system.text.is_empty() {
         let beside = std::fs::read_dir(&system.directory).into_iter().flatten().flatten();
         let is_small = |path: &PathBuf| {
