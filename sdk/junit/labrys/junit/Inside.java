@@ -61,8 +61,12 @@ final class Inside implements TestExecutionListener {
         return last.startsWith("#") ? name + "[" + last.substring(1) + "]" : name;
     }
 
-    /** Returns a hash of the name that shows a test's arguments, without the identities of objects. */
-    static String labelOf(String displayName) { return Integer.toHexString(displayName.replaceAll("(@|\\$\\$Lambda|/0x)[0-9a-f$]*", "").hashCode()); }
+    /** Returns a hash of the name that shows a test's arguments, without the identities of objects and the order within a set. */
+    static String labelOf(String displayName) {
+        String[] words = displayName.replaceAll("(@|\\$\\$Lambda|/0x)[0-9a-f$]*", "").split("[\\s,\\[\\]{}]+");
+        Arrays.sort(words);
+        return Integer.toHexString(Arrays.hashCode(words));
+    }
 
     /** Begins a test, or aborts it if it is not for this cluster. */
     static void begin(ExtensionContext test, Optional<ExtensionContext> group) {

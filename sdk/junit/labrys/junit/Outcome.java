@@ -86,7 +86,7 @@ record Outcome(Json json) {
         if (kind.equals(ABORTED)) throw new TestAbortedException(report.get("text").text());
         if (!kind.equals(PASSED)) throw withoutStack(new AssertionError("labrys: the test has not run on the cluster"));
         if (!report.get("label").isNull() && !report.get("label").text().equals(Inside.labelOf(context.getDisplayName()))) {
-            String advice = "The arguments must be the same, and in the same order, in each JVM: use a List, not a Set";
+            String advice = "List the cases in a fixed order. If an argument is random, leave it out of the name with `Named.of`";
             throw withoutStack(new AssertionError("labrys: the test had other arguments on the cluster. " + advice));
         }
     }
