@@ -48,7 +48,8 @@ fn the_simulator_replays_the_replacement_of_a_member() {
         let finished = run(project, &sim);
         assert_ne!(finished.code, Some(INVALID), "{}", finished.printed());
         let counts = ["apply restart-empty", "apply partition"].map(|step| count(project, step));
-        if counts.contains(&0) || finished.code != Some(0) { Err(finished) } else { Ok(finished) }
+        let has_given_up = finished.printed().contains("replace-member gave up");
+        if counts.contains(&0) || has_given_up { Err(finished) } else { Ok(finished) }
     });
     replaced.expect_code(0).expect_words(&["replace-member", "partition"]);
     run(project, "sim labrys-runs/latest/test.toml")

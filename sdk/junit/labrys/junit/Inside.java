@@ -3,6 +3,7 @@ package labrys.junit;
 import static labrys.junit.Control.call;
 import static org.junit.platform.launcher.core.LauncherDiscoveryRequestBuilder.request;
 
+import java.io.IOException;
 import java.io.PrintWriter;
 import java.io.StringWriter;
 import java.lang.reflect.Method;
@@ -36,7 +37,8 @@ final class Inside implements TestExecutionListener {
     private static String current;
     private static boolean isMember;
 
-    public static void main(String[] ids) {
+    public static void main(String[] ids) throws IOException {
+        UsersProperties.load();
         greeting = call("hello", "protocol", Control.PROTOCOL);
         watch(greeting.get("time_left_ms").number());
         var selected = request().selectors(Arrays.stream(ids).map(DiscoverySelectors::selectUniqueId).toList());

@@ -16,7 +16,6 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.TreeSet;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import org.junit.jupiter.api.extension.ExtensionContext;
@@ -51,8 +50,9 @@ record Outcome(Json json) {
 
     /** Runs the tests with these IDs, which are `scope` or lie within it. */
     static Outcome of(ExtensionContext scope, List<String> ids, Map<String, Object> keys) {
-        try {
+        try (UsersProperties properties = UsersProperties.save(Inside.nameOf(scope), name -> !name.matches(RUNNERS_PROPERTIES + "|" + JDK_PROPERTIES))) {
             List<String> command = java(scope.getRequiredTestClass());
+            command.add(properties.option());
             for (String setting : SETTINGS.split(" ")) {
                 String name = "junit.jupiter." + setting;
                 scope.getConfigurationParameter(name).ifPresent(value -> command.add("-D" + name + "=" + value));
@@ -120,17 +120,15 @@ record Outcome(Json json) {
         }
     }
 
-    /** Returns the command of a JVM with the user's options, properties and classes. */
+    /** Returns the command of a JVM with the user's options and classes. */
     private static List<String> java(Class<?> test) {
         List<String> command = new ArrayList<>(List.of(Path.of(System.getProperty("java.home"), "bin", "java").toString()));
         // A test is short, so a quick start matters most.
         command.addAll(List.of("-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"));
         for (String option : ManagementFactory.getRuntimeMXBean().getInputArguments()) {
             // The port of a debugger could not be reached in there.
-            if (!option.matches("-D(" + RUNNERS_PROPERTIES + ")(=.*)?") && !option.contains("jdwp")) command.add(option);
-        }
-        for (String name : new TreeSet<>(System.getProperties().stringPropertyNames())) {
-            if (!name.matches(RUNNERS_PROPERTIES + "|" + JDK_PROPERTIES)) command.add("-D" + name + "=" + System.getProperty(name));
+            boolean isOfJdk = option.matches("-D" + JDK_PROPERTIES) && !option.matches("-D(" + RUNNERS_PROPERTIES + ")(=.*)?");
+            if (option.startsWith("-D") ? isOfJdk : !option.contains("jdwp")) command.add(option);
         }
         command.addAll(List.of("-cp", String.join(File.pathSeparator, classPath(test))));
         return command;
