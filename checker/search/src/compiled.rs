@@ -9,7 +9,7 @@ use std::hash::BuildHasher;
 use hashbrown::HashTable;
 use rustc_hash::FxBuildHasher;
 
-use super::frontier::append;
+use crate::bits::append;
 use crate::budget::Pace;
 use crate::machine::{Call, Machine, State};
 

@@ -7,6 +7,9 @@
 
 use rustc_hash::FxHashMap;
 
+/// The pseudo-group that counts the uses of all uncounted groups together.
+pub(crate) const UNCOUNTED: u32 = u32::MAX;
+
 /// Index of an interned set.
 pub type CrashSetId = u32;
 

@@ -1,82 +1,34 @@
 //! A search that can be paused, with its share of the work.
 
+use crate::algorithm::Search;
 use crate::best_first::BestFirst;
 use crate::budget::{Account, Exhausted, Meter};
-use crate::guided;
+use crate::guided::Guided;
 use crate::machine::Machine;
 use crate::merged::MergedSearch;
-use crate::plain::Plain;
 use crate::problem::Problem;
-use crate::search::{Found, Taken};
+use crate::rival::Rival;
+use crate::wgl::Wgl;
 
-/// A search that can be paused.
-pub(crate) trait Rival {
-    /// Runs until it has an answer or a refutation, or else until its work is at least `until`.
-    /// Fails with [`crate::oracle::RETIRED`] if it gives up for good.
-    fn run(&mut self, until: u64) -> Result<Option<Found>, Exhausted>;
-    /// Returns the work so far, which is at least the number of the model's steps.
-    fn work(&self) -> u64;
-    /// Returns the furthest level that it has reached.
-    fn furthest(&self) -> u32;
-    /// Returns the approximate memory in use.
-    fn bytes(&self) -> usize;
-
-    fn refutation(&mut self) -> Option<Refutation> {
-        None
-    }
-
-    /// Returns an order that reaches the furthest level, if it keeps one while it is paused.
-    fn longest(&self) -> Option<Vec<Taken>> {
-        None
-    }
-}
-
-/// The claim that no order gets past the level `bound`.
-#[derive(Clone)]
-pub(crate) struct Refutation {
-    pub bound: u32,
-    /// The positions of operations that are illegal by themselves, if the claim rests on that. It
-    /// then holds only if values are independent.
-    pub operations: Option<Vec<u32>>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Plain,
-    BestFirst,
-    Guided,
-    Merged,
-}
-
-impl Kind {
-    /// Returns the algorithm's name in verdicts.
-    pub fn name(self) -> &'static str {
-        match self {
-            Kind::Plain => "plain",
-            Kind::BestFirst => "best-first",
-            Kind::Guided => "guided",
-            Kind::Merged => "merged",
-        }
-    }
-
-    pub fn build<'p>(
-        self,
-        model: &'p dyn Machine,
-        problem: &'p Problem,
-        meter: &'p Meter<'p>,
-    ) -> Result<Box<dyn Rival + 'p>, Exhausted> {
-        let goal = problem.completes.len() as u32;
-        Ok(match self {
-            Kind::Plain => Box::new(Plain::new(model, problem, meter)),
-            Kind::BestFirst => Box::new(BestFirst::new(model, problem, meter)),
-            Kind::Guided => Box::new(guided::Search::new(model, problem, meter, goal)?),
-            Kind::Merged => Box::new(MergedSearch::new(model, problem, meter)),
-        })
-    }
+/// Returns a search that has taken no step.
+pub(crate) fn build<'p>(
+    search: Search,
+    model: &'p dyn Machine,
+    problem: &'p Problem,
+    meter: &'p Meter<'p>,
+) -> Result<Box<dyn Rival + 'p>, Exhausted> {
+    let goal = problem.completes.len() as u32;
+    Ok(match search {
+        Search::Wgl => Box::new(Wgl::new(model, problem, meter)),
+        Search::BestFirst => Box::new(BestFirst::new(model, problem, meter)),
+        Search::Guided => Box::new(Guided::new(model, problem, meter, goal)?),
+        Search::Merged => Box::new(MergedSearch::new(model, problem, meter)),
+        Search::DepthFirst | Search::JustInTime => unreachable!("they are in the main lane"),
+    })
 }
 
 pub(crate) struct Lane<'p> {
-    pub kind: Kind,
+    pub kind: Search,
     pub share: u64,
     /// The work that it may have done by now, in the unit of `share`.
     pub allowance: u64,
@@ -88,7 +40,7 @@ pub(crate) struct Lane<'p> {
 }
 
 impl<'p> Lane<'p> {
-    pub fn new(kind: Kind, share: u64, meter: &'p Meter<'p>) -> Self {
+    pub fn new(kind: Search, share: u64, meter: &'p Meter<'p>) -> Self {
         let account = Account::open(meter);
         Lane { kind, share, allowance: 0, search: None, account, record: (0, 0) }
     }

@@ -7,15 +7,15 @@
 //! - [`Machine`] is what the searches know of a model, and an [`Interval`] is an operation.
 //! - [`problem`] preprocesses a partition. Read it first: it defines *level*, *slot* and *in
 //!   flight*.
-//! - [`solve`] runs all searches side by side (`portfolio`), and is never much slower than `plain`,
-//!   the algorithm of Porcupine.
+//! - [`solve`] runs each [`Search`] in a lane of the `portfolio`, and is never much slower than
+//!   `wgl`, the algorithm of Porcupine. `rival` is what it knows of a search.
 //! - `guided` finds an order by asking the model about operations that share `values`. `merged` and
 //!   `independence` can only refute. All three use the model through an `oracle`.
 //! - `best_first` is the search for models that declare nothing, and for many crashed operations.
-//! - [`search`] is the depth-first search, with the proof that its pruning is complete.
-//! - [`breadth`] is the breadth-first search; [`frontier`] and [`path`] are its data structures.
-//! - [`race`] interleaves those two; [`domain`] exploits small state spaces. `headway` tells when
-//!   a search needs such help.
+//! - `depth_first` is WGL with pruning, with the proof that this is complete.
+//! - [`just_in_time`] goes through the history level by level.
+//! - `race` interleaves those two in one lane; [`domain`] exploits small state spaces. `headway`
+//!   tells when a search needs such help.
 //! - `refine` gets an exact answer from searches that track only some crashed operations.
 //! - [`turns`] schedules the partitions of a history, and [`order`] checks an order against real
 //!   time.
@@ -26,19 +26,22 @@
 // interface for users.
 #![allow(missing_docs)]
 
+mod algorithm;
 mod best_first;
-pub mod breadth;
+mod bits;
 pub mod budget;
 pub mod compiled;
 pub mod counterexample;
 mod crashed;
+mod depth_first;
 mod difference;
 pub mod domain;
-pub mod frontier;
+mod found;
 mod guided;
 mod headway;
 mod independence;
 mod interval;
+pub mod just_in_time;
 mod lane;
 mod machine;
 mod memo;
@@ -46,23 +49,27 @@ mod mention;
 mod merged;
 mod oracle;
 pub mod order;
-pub mod path;
-mod plain;
 mod portfolio;
 pub mod problem;
-pub mod race;
+mod race;
 mod refine;
-pub mod search;
+mod rival;
+mod solved;
 mod stepper;
 mod timeline;
+mod turn;
 pub mod turns;
 mod uses;
 mod values;
+mod wgl;
 
+pub use algorithm::{Algorithm, Search};
 pub use difference::differing;
+pub use found::{Found, Taken};
 pub use independence::{Finding, Independence};
 pub use interval::{Completed, Interval};
 pub use machine::{Call, Influence, Machine, State};
 pub use mention::Mention;
 pub use portfolio::solve;
-pub use race::{Algorithm, Turn};
+pub use solved::Solved;
+pub use turn::Turn;

@@ -74,7 +74,7 @@ pub trait Machine {
     }
 
     /// Returns whether the model is one of the data types for which the depth-first and the
-    /// breadth-first search are tuned. That only changes how the searches share the work.
+    /// just-in-time search are tuned. That only changes how the searches share the work.
     fn is_well_known(&self) -> bool {
         false
     }

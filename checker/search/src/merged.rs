@@ -24,11 +24,11 @@ use rustc_hash::FxHashMap;
 
 use crate::budget::{Exhausted, Meter};
 use crate::compiled::{REFUSED, StateId};
-use crate::lane::{Refutation, Rival};
+use crate::found::{Found, Taken};
 use crate::machine::Machine;
 use crate::oracle::{INITIAL, Oracle, RETIRED};
 use crate::problem::Problem;
-use crate::search::{Found, Taken};
+use crate::rival::{Refutation, Rival};
 use crate::timeline::{OpId, Timeline};
 
 /// With more states at one level than this, they multiply, and the merged search gives up.

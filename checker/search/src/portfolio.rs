@@ -1,10 +1,10 @@
 //! Runs all searches side by side, so that the first to finish decides.
 //!
-//! Five lanes share the work: the plain algorithm ([`crate::plain`]), the best-first search
-//! ([`crate::best_first`]), the guided search ([`crate::guided`]), the merged search
-//! ([`crate::merged`]), and a *main* lane with the depth-first and breadth-first searches under
-//! [`crate::refine`]. Work is counted in steps, not in time, so the same lane wins on every
-//! machine, unless it is so slow that the main lane reports its work more often.
+//! Five lanes share the work: WGL ([`crate::wgl`]), the best-first search ([`crate::best_first`]),
+//! the guided search ([`crate::guided`]), the merged search ([`crate::merged`]), and a *main* lane
+//! with the depth-first and just-in-time searches under [`crate::refine`]. Work is counted in
+//! steps, not in time, so the same lane wins on every machine, unless it is so slow that the main
+//! lane reports its work more often.
 //!
 //! The first two begin alone, because most partitions are easy. Once they fall behind, the next two
 //! join. From then on the *favourite* gets a bonus: the lane with the least work for each level,
@@ -12,29 +12,31 @@
 //!
 //! # The guarantee
 //!
-//! For each step of the plain algorithm, the other lanes together get seven. So if the plain
-//! algorithm decides a partition in p steps of the model, **[`solve`] takes at most 8p**, plus
-//! terms that grow only polynomially: the bonus, which is bounded for each level that a lane
-//! reaches; the preparation of the guided search; and what a lane overshoots its last share by.
-//! This needs no declaration by the model, and holds on every history as long as the plain
-//! algorithm stays within the memory limit.
+//! For each step of WGL, the other lanes together get seven. So if WGL decides a partition in p
+//! steps of the model, **[`solve`] takes at most 8p**, plus terms that grow only polynomially: the
+//! bonus, which is bounded for each level that a lane reaches; the preparation of the guided
+//! search; and what a lane overshoots its last share by. This needs no declaration by the model,
+//! and holds on every history as long as WGL stays within the memory limit.
 //!
-//! For a well-known data type ([`Machine::is_well_known`]) the main lane nearly always wins, so
-//! the others get only a few steps for 64 of its own, and none while it has `Headway`.
+//! For a well-known data type ([`Machine::is_well_known`]) the main lane nearly always wins. So it
+//! begins with only WGL beside it, and the others get no steps while it has `Headway`.
 
 use std::cell::RefCell;
 
+use crate::algorithm::{Algorithm, Search};
 use crate::budget::{Exhausted, Meter, Pace};
-use crate::guided;
+use crate::found::{Found, Taken};
+use crate::guided::Guided;
 use crate::headway::Headway;
 use crate::independence::{Finding, Independence, find_breach};
-use crate::lane::{Kind, Lane, Refutation, Rival};
+use crate::lane::{self, Lane};
 use crate::machine::Machine;
 use crate::oracle::RETIRED;
 use crate::problem::Problem;
-use crate::race::{Algorithm, Solved, Turn};
 use crate::refine::refine;
-use crate::search::{Found, Taken};
+use crate::rival::{Refutation, Rival};
+use crate::solved::Solved;
+use crate::turn::Turn;
 
 /// The main lane's share of the work. The shares of the others are relative to it.
 const UNIT: u64 = 64;
@@ -52,20 +54,30 @@ const LOCATING: (u64, u64) = (48, 1 << 14);
 /// Who gets how much work.
 #[derive(Clone, Copy)]
 struct Shares {
-    first: &'static [(Kind, u64)],
-    joining: &'static [(Kind, u64)],
+    first: &'static [(Search, u64)],
+    joining: &'static [(Search, u64)],
     bonus: u64,
 }
 
 const BLACK_BOX: Shares = Shares {
-    first: &[(Kind::BestFirst, 3 * UNIT), (Kind::Plain, UNIT)],
-    joining: &[(Kind::Guided, 2 * UNIT), (Kind::Merged, UNIT)],
+    first: &[(Search::BestFirst, 3 * UNIT), (Search::Wgl, UNIT)],
+    joining: &[(Search::Guided, 2 * UNIT), (Search::Merged, UNIT)],
     bonus: 64 * UNIT,
 };
 const WELL_KNOWN: Shares = Shares {
-    first: &[(Kind::BestFirst, 1), (Kind::Plain, 1)],
-    joining: &[(Kind::Guided, 16), (Kind::Merged, 2)],
+    first: &[(Search::Wgl, 1)],
+    joining: &[(Search::BestFirst, 32), (Search::Guided, 16), (Search::Merged, 2)],
     bonus: UNIT,
+};
+const ALONE: Shares = Shares {
+    first: &[
+        (Search::BestFirst, UNIT),
+        (Search::Wgl, UNIT),
+        (Search::Guided, UNIT),
+        (Search::Merged, UNIT),
+    ],
+    joining: &[],
+    bonus: 0,
 };
 
 /// How many passes over an order are spent on a declaration that no verdict needs.
@@ -79,25 +91,21 @@ pub fn solve(
     meter: &Meter<'_>,
     turn: Turn<'_>,
 ) -> Solved {
-    let rivals = |shares| Rivals::new(model, problem, meter, turn, shares);
-    let alone = |first| {
-        let mut rivals = rivals(Shares { first, joining: &[], bonus: 0 });
-        rivals.run_alone(u64::MAX);
-        rivals.solved()
-    };
+    let rivals = |shares| Rivals::new(model, problem, algorithm, meter, turn, shares);
     let solved = match algorithm {
-        Algorithm::DepthFirst | Algorithm::BreadthFirst => {
+        Algorithm::Only(Search::DepthFirst | Search::JustInTime) => {
             refine(model, problem, algorithm, meter, turn)
         }
-        Algorithm::Plain => alone(&[(Kind::Plain, UNIT)]),
-        Algorithm::BestFirst => alone(&[(Kind::BestFirst, UNIT)]),
-        Algorithm::Guided => alone(&[(Kind::Guided, UNIT)]),
-        Algorithm::Merged => alone(&[(Kind::Merged, UNIT)]),
-        Algorithm::Auto | Algorithm::General if model.is_well_known() => {
+        Algorithm::Only(_) => {
+            let mut rivals = rivals(ALONE);
+            rivals.run_alone(u64::MAX);
+            rivals.solved()
+        }
+        Algorithm::Auto | Algorithm::General | Algorithm::Without(_) if model.is_well_known() => {
             // The main lane counts the turn itself, in configurations.
             Rivals { limit: u64::MAX, ..rivals(WELL_KNOWN) }.beside_main(turn.steps)
         }
-        Algorithm::Auto | Algorithm::General => {
+        Algorithm::Auto | Algorithm::General | Algorithm::Without(_) => {
             let mut rivals = rivals(BLACK_BOX);
             rivals.run_alone(head_start(problem));
             if rivals.end.is_some() { rivals.solved() } else { rivals.beside_main(u64::MAX) }
@@ -127,6 +135,7 @@ fn head_start(problem: &Problem) -> u64 {
 struct Rivals<'p> {
     model: &'p dyn Machine,
     problem: &'p Problem,
+    algorithm: Algorithm,
     meter: &'p Meter<'p>,
     pace: Pace<'p>,
     turn: Turn<'p>,
@@ -144,9 +153,9 @@ struct Rivals<'p> {
     furthest: u32,
     peak_bytes: usize,
     /// The lane that ran last.
-    last: Kind,
+    last: Search,
     /// A level that no order gets past, and the lane that proved it.
-    bound: Option<(u32, Kind)>,
+    bound: Option<(u32, Search)>,
     /// The level at which a lane has found some operations illegal by themselves.
     suspected: Option<u32>,
     finding: Option<Finding>,
@@ -158,6 +167,7 @@ impl<'p> Rivals<'p> {
     fn new(
         model: &'p dyn Machine,
         problem: &'p Problem,
+        algorithm: Algorithm,
         meter: &'p Meter<'p>,
         turn: Turn<'p>,
         shares: Shares,
@@ -165,12 +175,14 @@ impl<'p> Rivals<'p> {
         Rivals {
             model,
             problem,
+            algorithm,
             meter,
             pace: Pace::new(meter),
             turn,
             lanes: shares
                 .first
                 .iter()
+                .filter(|(kind, _)| algorithm.has(*kind))
                 .map(|&(kind, share)| Lane::new(kind, share, meter))
                 .collect(),
             shares,
@@ -199,7 +211,7 @@ impl<'p> Rivals<'p> {
 
     /// Runs the main lane for at most `steps` configurations, and the others beside it.
     fn beside_main(self, steps: u64) -> Solved {
-        let Rivals { model, problem, meter, .. } = self;
+        let Rivals { model, problem, algorithm, meter, .. } = self;
         let rivals =
             RefCell::new(Rivals { main: Headway::for_long_history(model, problem), ..self });
         let is_wanted = |work, levels| {
@@ -210,7 +222,7 @@ impl<'p> Rivals<'p> {
             rivals.advance(work)
         };
         let turn = Turn { steps, is_wanted: &is_wanted };
-        let main = refine(model, problem, Algorithm::General, meter, turn);
+        let main = refine(model, problem, algorithm, meter, turn);
         let mut rivals = rivals.into_inner();
         rivals.main = None;
         rivals.furthest = rivals.furthest.max(main.furthest);
@@ -304,6 +316,7 @@ impl<'p> Rivals<'p> {
         };
         if self.clock > joins_at && !model.is_fragile() {
             let joining = std::mem::take(&mut self.shares.joining).iter();
+            let joining = joining.filter(|(kind, _)| self.algorithm.has(*kind));
             self.lanes.extend(joining.map(|&(kind, share)| Lane::new(kind, share, meter)));
         }
         for lane in &mut self.lanes {
@@ -331,7 +344,7 @@ impl<'p> Rivals<'p> {
         }
         let search = match search {
             Some(search) => search,
-            None => search.insert(kind.build(model, problem, meter)?),
+            None => search.insert(lane::build(*kind, model, problem, meter)?),
         };
         while search.work() < due {
             self.last = *kind;
@@ -344,7 +357,7 @@ impl<'p> Rivals<'p> {
                 *record = (search.furthest(), search.work());
             }
             // The merged search gets past levels that no order does.
-            if *kind != Kind::Merged {
+            if *kind != Search::Merged {
                 self.furthest = self.furthest.max(search.furthest());
             }
             if let Some(found) = found? {
@@ -413,9 +426,11 @@ impl<'p> Rivals<'p> {
         let searches = self.lanes.iter().filter_map(|lane| lane.search.as_ref());
         let mut there = searches.filter(|search| search.furthest() == bound);
         there.find_map(|search| search.longest()).or_else(|| {
+            if self.algorithm == Algorithm::Without(Search::Guided) {
+                return None;
+            }
             // Without the wrong result, which may have misled it.
-            let mut search =
-                guided::Search::new(self.model, self.problem, self.meter, bound).ok()?;
+            let mut search = Guided::new(self.model, self.problem, self.meter, bound).ok()?;
             match search.run(LOCATING.0 * u64::from(bound) + LOCATING.1).ok()?? {
                 Found::Linearization(path) => Some(path),
                 Found::Nothing { .. } | Found::GivenUp(_) => None,
@@ -426,7 +441,7 @@ impl<'p> Rivals<'p> {
     fn solved(self) -> Solved {
         let found = self.end.or(self.out_of_memory.map(Found::GivenUp));
         let found = found.unwrap_or(Found::GivenUp(RETIRED));
-        let is_by_bound = |&(bound, _): &(u32, Kind)| match found {
+        let is_by_bound = |&(bound, _): &(u32, Search)| match found {
             Found::Nothing { level, .. } => level == bound,
             Found::Linearization(_) => false,
             Found::GivenUp(_) => true,
@@ -435,7 +450,7 @@ impl<'p> Rivals<'p> {
         let is_decided = bound.is_some() || !matches!(found, Found::GivenUp(_));
         Solved {
             found,
-            algorithm: bound.map_or(self.last, |(_, kind)| kind).name(),
+            search: bound.map_or(self.last, |(_, kind)| kind),
             configurations: self.clock,
             furthest: self.furthest,
             bound: bound.map(|(level, _)| level),

@@ -28,9 +28,9 @@ use std::collections::BinaryHeap;
 use rustc_hash::FxHashMap;
 
 use super::compiled::{CallId, Calls};
-use super::frontier::{Bits, set};
-use super::search::Taken;
+use crate::bits::{Bits, set};
 use crate::budget::{Exhausted, Meter, Pace};
+use crate::found::Taken;
 use crate::interval::{Completed, Interval};
 use crate::machine::{Call, Influence, Machine};
 

@@ -1,77 +1,25 @@
-//! Interleaves the depth-first and the breadth-first search.
+//! Interleaves the depth-first and the just-in-time search.
 //!
 //! The searches alternate in turns of growing length, so the total cost is little more than twice
 //! that of the faster one. A search also keeps its turn while it has `Headway`. Turns are counted
 //! in steps, not time, so the evidence does not depend on the speed of the machine. Two threads
 //! would gain at most a factor of two and make the evidence nondeterministic.
 //!
-//! The depth-first search is fast when there are many linearizations. The breadth-first search does
+//! The depth-first search is fast when there are many linearizations. The just-in-time search does
 //! not suffer from a bad early choice, and its memory depends on the concurrency rather than the
 //! length of the history.
 
-use super::breadth::Breadth;
 use super::domain::{self, furthest_level};
 use super::problem::Problem;
-use super::search::{Found, Search, Taken};
+use crate::algorithm::{Algorithm, Search};
 use crate::budget::{Account, Exhausted, Meter};
+use crate::depth_first::DepthFirst;
+use crate::found::{Found, Taken};
 use crate::headway::Headway;
-use crate::independence::Finding;
+use crate::just_in_time::JustInTime;
 use crate::machine::Machine;
-
-/// The choice of algorithm. It affects time and memory, not the verdict.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Algorithm {
-    /// A polynomial algorithm if one applies, otherwise [`Algorithm::General`].
-    #[default]
-    Auto,
-    /// All searches, interleaved.
-    General,
-    /// The depth-first search alone.
-    DepthFirst,
-    /// The breadth-first search alone.
-    BreadthFirst,
-    /// The best-first search alone.
-    BestFirst,
-    /// The plain algorithm of Wing, Gong and Lowe alone.
-    Plain,
-    /// The guided search alone. It refutes only if values are declared independent.
-    Guided,
-    /// The merged search alone. It only refutes.
-    Merged,
-}
-
-/// Limits on one run of a search.
-#[derive(Clone, Copy)]
-pub struct Turn<'w> {
-    /// Maximum number of configurations entered and steps tried.
-    pub steps: u64,
-    /// Polled periodically with the work and the levels gained since the last poll. The search
-    /// stops when it returns `false`.
-    pub is_wanted: &'w dyn Fn(u64, u32) -> bool,
-}
-
-impl<'w> Turn<'w> {
-    /// A turn without limits.
-    pub const UNLIMITED: Turn<'static> = Turn::of(u64::MAX);
-
-    /// Returns a turn that only a step limit ends.
-    pub const fn of(steps: u64) -> Turn<'static> {
-        Turn { steps, is_wanted: &|_, _| true }
-    }
-
-    /// Opens a memory account that also polls `is_wanted`.
-    pub fn account<'m>(&self, meter: &'m Meter<'m>) -> Account<'m>
-    where
-        'w: 'm,
-    {
-        Account::while_wanted(meter, self.is_wanted)
-    }
-
-    /// Returns what remains of the turn after `steps`.
-    pub fn after(self, steps: u64) -> Self {
-        Turn { steps: self.steps.saturating_sub(steps), ..self }
-    }
-}
+use crate::solved::Solved;
+use crate::turn::Turn;
 
 /// The pair (a, b) sets the length of the first turn: a × the number of completed operations + b
 /// configurations.
@@ -81,30 +29,6 @@ const FIRST_TURN: (u64, u64) = (4, 10_000);
 const SLICE: u64 = 1 << 12;
 /// Step limit for finding an order that reaches a level known to be an upper bound.
 const STEPS_TO_KNOWN_LEVEL: u64 = 1 << 19;
-
-/// Algorithm names in verdicts.
-pub(crate) const DEPTH_FIRST: &str = "wgl";
-pub(crate) const BREADTH_FIRST: &str = "breadth-first";
-
-/// The result of a search, with statistics.
-pub struct Solved {
-    pub found: Found,
-    /// The search that finished first.
-    pub algorithm: &'static str,
-    /// The work that counts towards a [`Turn`]: configurations entered, or steps tried.
-    pub configurations: u64,
-    /// The furthest level that was reached.
-    pub furthest: u32,
-    /// An upper bound on the reachable level, if one is known. It proves that no linearization
-    /// exists, even if the search gave up.
-    pub bound: Option<u32>,
-    /// Number of refinement rounds.
-    pub rounds: usize,
-    pub peak_bytes: usize,
-    /// Whether the order of [`Found::Nothing`] is known to be a longest one.
-    pub is_longest: bool,
-    pub finding: Option<Finding>,
-}
 
 trait Runner {
     /// Returns `None` if the search has not finished after `steps`.
@@ -119,7 +43,7 @@ struct Targeted<'r> {
     model: &'r dyn Machine,
     problem: &'r Problem,
     counted: &'r [bool],
-    search: Search<'r>,
+    search: DepthFirst<'r>,
     /// Configurations entered by earlier restarts.
     spent: u64,
     /// The furthest level reached so far, with its order.
@@ -160,7 +84,7 @@ impl Runner for Targeted<'_> {
             let target = reached + self.stride.min((self.beyond - reached) / 2).max(1);
             debug_assert!(reached < target && target < self.beyond, "a restart narrows the range");
             self.spent += self.search.configurations;
-            self.search = Search::new(self.model, self.problem, self.counted, target);
+            self.search = DepthFirst::new(self.model, self.problem, self.counted, target);
         }
     }
 
@@ -173,9 +97,9 @@ impl Runner for Targeted<'_> {
     }
 }
 
-impl<const W: usize> Runner for Breadth<'_, W> {
+impl<const W: usize> Runner for JustInTime<'_, W> {
     fn run(&mut self, steps: u64, account: &mut Account<'_>) -> Option<Found> {
-        Breadth::run(self, steps, account)
+        JustInTime::run(self, steps, account)
     }
 
     fn steps(&self) -> u64 {
@@ -189,7 +113,7 @@ impl<const W: usize> Runner for Breadth<'_, W> {
 
 /// A search with its memory account.
 struct Lane<'r> {
-    name: &'static str,
+    search: Search,
     runner: Box<dyn Runner + 'r>,
     account: Account<'r>,
 }
@@ -234,9 +158,9 @@ pub(crate) fn run(race: Race<'_>, bound: Option<u32>, limit: Turn<'_>) -> Solved
     // Exploring the state space takes steps of the model too. If the search is no longer wanted,
     // its next poll finds that out.
     let announce_domain = || (limit.is_wanted)(domain::max_steps(&problem.calls), 0);
-    let breadth_first = || {
+    let just_in_time = || {
         if announce_domain() {
-            breadth_first(model, problem, counted, bound, limit.account(meter))
+            just_in_time(model, problem, counted, bound, limit.account(meter))
         } else {
             None
         }
@@ -245,15 +169,15 @@ pub(crate) fn run(race: Race<'_>, bound: Option<u32>, limit: Turn<'_>) -> Solved
     let mut steps = 0;
     let mut furthest = 0;
     let mut peak_bytes = 0;
-    // The last lane runs next. The breadth-first search is not built until the first turn is over.
+    // The last lane runs next. The just-in-time search is not built until the first turn is over.
     let mut lanes: Vec<Lane<'_>> = Vec::new();
-    if algorithm == Algorithm::BreadthFirst {
-        lanes.extend(breadth_first());
+    if !algorithm.has(Search::DepthFirst) {
+        lanes.extend(just_in_time());
     }
-    let mut is_breadth_first_deferred = matches!(algorithm, Algorithm::Auto | Algorithm::General);
+    let mut is_just_in_time_deferred = lanes.is_empty() && algorithm.has(Search::JustInTime);
     if lanes.is_empty() {
         let last = problem.completes.len() as u32;
-        let search = Search::new(model, problem, counted, bound.unwrap_or(last));
+        let search = DepthFirst::new(model, problem, counted, bound.unwrap_or(last));
         let beyond = bound.map_or(last, |level| level + 1);
         let runner = Box::new(Targeted {
             model,
@@ -265,7 +189,7 @@ pub(crate) fn run(race: Race<'_>, bound: Option<u32>, limit: Turn<'_>) -> Solved
             stride: 1,
             beyond,
         });
-        lanes.push(Lane { name: DEPTH_FIRST, runner, account: limit.account(meter) });
+        lanes.push(Lane { search: Search::DepthFirst, runner, account: limit.account(meter) });
     }
     let mut is_bounded = bound.is_some();
     loop {
@@ -297,8 +221,8 @@ pub(crate) fn run(race: Race<'_>, bound: Option<u32>, limit: Turn<'_>) -> Solved
         match level.map_or_else(|exhausted| Some(Found::GivenUp(exhausted)), |_| found) {
             None => {
                 lanes.insert(0, lane);
-                if std::mem::take(&mut is_breadth_first_deferred) {
-                    lanes.extend(breadth_first());
+                if std::mem::take(&mut is_just_in_time_deferred) {
+                    lanes.extend(just_in_time());
                 }
                 turn += turn / 2;
             }
@@ -311,7 +235,7 @@ pub(crate) fn run(race: Race<'_>, bound: Option<u32>, limit: Turn<'_>) -> Solved
                     lane.runner.steps() + lanes.iter().map(|lane| lane.runner.steps()).sum::<u64>();
                 return Solved {
                     found,
-                    algorithm: lane.name,
+                    search: lane.search,
                     configurations: steps,
                     furthest,
                     bound,
@@ -325,10 +249,10 @@ pub(crate) fn run(race: Race<'_>, bound: Option<u32>, limit: Turn<'_>) -> Solved
     }
 }
 
-/// Builds the breadth-first search for up to 64 or up to 512 slots; returns `None` if the problem
+/// Builds the just-in-time search for up to 64 or up to 512 slots; returns `None` if the problem
 /// has more. There are only two sizes, because each is compiled separately and more than 64
 /// concurrent operations on one key are rare.
-fn breadth_first<'r>(
+fn just_in_time<'r>(
     model: &'r dyn Machine,
     problem: &'r Problem,
     counted: &'r [bool],
@@ -336,11 +260,13 @@ fn breadth_first<'r>(
     account: Account<'r>,
 ) -> Option<Lane<'r>> {
     let runner: Box<dyn Runner + 'r> = match problem.slots {
-        0..=64 => Box::new(Breadth::<1>::new(model, problem, counted, None, goal, account.meter())),
+        0..=64 => {
+            Box::new(JustInTime::<1>::new(model, problem, counted, None, goal, account.meter()))
+        }
         65..=512 => {
-            Box::new(Breadth::<8>::new(model, problem, counted, None, goal, account.meter()))
+            Box::new(JustInTime::<8>::new(model, problem, counted, None, goal, account.meter()))
         }
         _ => return None,
     };
-    Some(Lane { name: BREADTH_FIRST, runner, account })
+    Some(Lane { search: Search::JustInTime, runner, account })
 }

@@ -18,10 +18,14 @@
 //! the level counts at least one more group.
 
 use super::problem::Problem;
-use super::race::{self, Algorithm, Race, Solved, Turn};
-use super::search::{CONFIGURATIONS_FOR_LONGER, Found, Search, Taken};
+use super::race::{self, Race};
+use crate::algorithm::{Algorithm, Search};
 use crate::budget::{Account, Meter};
+use crate::depth_first::{CONFIGURATIONS_FOR_LONGER, DepthFirst};
+use crate::found::{Found, Taken};
 use crate::machine::Machine;
+use crate::solved::Solved;
+use crate::turn::Turn;
 
 /// Maximum number of searches for a longer order, which only improves the evidence.
 const ROUNDS_FOR_LONGER: usize = 6;
@@ -55,7 +59,7 @@ pub(crate) fn refine(
         if overused.is_empty() {
             let bound = solved.bound.into_iter().chain(bound).min();
             if let Found::Nothing { level, longest } = &mut solved.found
-                && solved.algorithm == race::BREADTH_FIRST
+                && solved.search == Search::JustInTime
                 && let Some(longer) = longer(model, problem, &counted, *level, turn.account(meter))
             {
                 *longest = longer;
@@ -87,7 +91,7 @@ fn longer(
     // A longer order may overuse crashed operations that the order found so far does not, so this
     // search is refined too.
     for _ in 0..ROUNDS_FOR_LONGER {
-        let mut search = Search::new(model, problem, &counted, level);
+        let mut search = DepthFirst::new(model, problem, &counted, level);
         let longest = match search.run(configurations, &mut account) {
             Some(Found::Nothing { level: reached, longest }) if reached == level => longest,
             _ => return None,

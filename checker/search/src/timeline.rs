@@ -1,8 +1,8 @@
 //! The operations of a [`Problem`] as one list, with levels in place of times.
 
 use crate::compiled::CallId;
+use crate::found::Taken;
 use crate::problem::{NONE, Problem};
-use crate::search::Taken;
 
 /// An index into [`Timeline::ops`].
 pub(crate) type OpId = usize;

@@ -14,7 +14,7 @@ use std::cmp::Reverse;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::race::Turn;
+use crate::turn::Turn;
 
 /// Smaller histories are checked on one thread.
 const PARALLEL_FROM_OPERATIONS: usize = 4_000;

@@ -38,12 +38,12 @@ mod suspects;
 mod testing;
 
 use labrys_history::{History, Operation, Value};
+use labrys_search::Found;
 use labrys_search::budget::{Exhausted, Meter};
 use labrys_search::problem::Problem;
-use labrys_search::search::Found;
 use labrys_search::{Finding, solve};
 
-pub use crate::types::checker::Algorithm;
+pub use crate::types::checker::{Algorithm, Search};
 pub use crate::types::interval::{Completed, Interval, interval_of};
 pub(crate) use erased::{AnyModel, Call, Erased, Operations};
 pub use explain::STEPS_LIMIT;
@@ -196,7 +196,9 @@ pub(crate) fn answer(
     turn: Turn<'_>,
 ) -> AlgorithmResult {
     let checked = match (algorithm, operations.model.class()) {
-        (Algorithm::Auto, Some(class)) => polynomial::check_operations(&class, operations, meter),
+        (Algorithm::Auto | Algorithm::Without(_), Some(class)) => {
+            polynomial::check_operations(&class, operations, meter)
+        }
         _ => Ok(None),
     };
     let result = match checked {
@@ -262,7 +264,7 @@ fn search(
             let reason = Finding::breach(&listed(operations, &positions));
             operations.model.report_false_independence(&reason);
             let outcome = Outcome::Unknown(reason);
-            return Ok(AlgorithmResult { outcome, algorithm: solved.algorithm, statistics });
+            return Ok(AlgorithmResult { outcome, algorithm: solved.search.name(), statistics });
         }
         None => (None, String::new()),
     };
@@ -305,7 +307,7 @@ fn search(
             problem.crashed(),
         )),
     };
-    Ok(AlgorithmResult { outcome, algorithm: solved.algorithm, statistics })
+    Ok(AlgorithmResult { outcome, algorithm: solved.search.name(), statistics })
 }
 
 /// Describes the operations at `positions`.

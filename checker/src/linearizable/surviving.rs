@@ -10,10 +10,10 @@
 
 use std::cmp::Reverse;
 
-use labrys_search::breadth::Breadth;
 use labrys_search::budget::{Account, Exhausted, Pace};
+use labrys_search::just_in_time::JustInTime;
 use labrys_search::problem::Problem;
-use labrys_search::search::{Found, Taken};
+use labrys_search::{Found, Taken};
 
 use super::erased::{Call, State};
 use super::explain::{Ending, Explainer};
@@ -215,7 +215,7 @@ impl<'i> Window<'i> {
         let goal = problem.entries[blocked].level;
         let counted = vec![true; problem.groups.len()];
         let start = Some(self.state.clone());
-        let mut search = Breadth::<W>::new(&model, problem, &counted, start, Some(goal), meter);
+        let mut search = JustInTime::<W>::new(&model, problem, &counted, start, Some(goal), meter);
         search.resume(WIDTH, |position| self.done.binary_search(&position).is_ok());
         match search.run(STEPS, &mut Account::open(meter)) {
             Some(Found::Nothing { level, .. }) if level == goal => {

@@ -3,8 +3,8 @@
 use std::any::Any;
 
 use labrys_history::History;
-pub use labrys_search::Algorithm;
 use labrys_search::budget::Budget;
+pub use labrys_search::{Algorithm, Search};
 use thiserror::Error;
 
 use crate::types::earlier::Earlier;

@@ -230,7 +230,7 @@ pub struct PartitionVerdict {
     /// Why the result is invalid or unknown, in one sentence.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// The deciding algorithm, e.g. `wgl` or `breadth-first`.
+    /// The deciding algorithm, e.g. `wgl` or `just-in-time`.
     pub algorithm: String,
     /// Number of operations in the partition.
     pub operations: u64,

@@ -3,7 +3,7 @@
 
 use labrys_checker::CheckConfig;
 use labrys_checker::CheckSpec;
-use labrys_checker::linearizable::{Algorithm, CONFIGURATIONS_LIMIT};
+use labrys_checker::linearizable::{Algorithm, CONFIGURATIONS_LIMIT, Search};
 use labrys_checker::verdict::{
     Evidence, ExplanationPart, NonLinearizable, PartitionVerdict, Validity, Verdict,
 };
@@ -33,10 +33,10 @@ fn small_history(seed: Seed) -> Vec<Op> {
 /// The variants of the general search.
 const ALGORITHMS: [Algorithm; 5] = [
     Algorithm::General,
-    Algorithm::DepthFirst,
-    Algorithm::BreadthFirst,
-    Algorithm::BestFirst,
-    Algorithm::Plain,
+    Algorithm::Only(Search::DepthFirst),
+    Algorithm::Only(Search::JustInTime),
+    Algorithm::Only(Search::BestFirst),
+    Algorithm::Only(Search::Wgl),
 ];
 
 /// Returns the checker's verdict on `ops`.

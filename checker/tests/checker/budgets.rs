@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use labrys_checker::initial::Initial;
-use labrys_checker::linearizable::Algorithm;
+use labrys_checker::linearizable::{Algorithm, Search};
 use labrys_checker::models::{List, Map, Queue};
 use labrys_checker::verdict::{
     CheckVerdict, CutShort, Evidence, ExplanationPart, UnknownKind, Validity,
@@ -203,7 +203,9 @@ fn assert_time_limit_holds<M: Model + 'static>(
     history: &History,
     name: &str,
 ) {
-    for algorithm in [Algorithm::Auto, Algorithm::DepthFirst, Algorithm::BreadthFirst] {
+    for algorithm in
+        [Algorithm::Auto, Algorithm::Only(Search::DepthFirst), Algorithm::Only(Search::JustInTime)]
+    {
         for limit in [0, 20_000, 200_000, 500_000] {
             let (verdict, work) = checked_within(make(), history, limit, algorithm);
             assert!(work <= limit + limit / 10 + SLACK, "{name}, {algorithm:?}: {work} of {limit}");

@@ -1,6 +1,6 @@
 //! Tests the wording of explanations. [`crate::agreement`] tests that they are true.
 
-use labrys_checker::linearizable::{Algorithm, STEPS_LIMIT};
+use labrys_checker::linearizable::{Algorithm, STEPS_LIMIT, Search};
 use labrys_checker::models::Register;
 use labrys_checker::verdict::{Candidate, ExplanationPart, NonLinearizable, Validity, Verdict};
 use labrys_checker::{CheckConfig, Context, Linearizable};
@@ -237,14 +237,16 @@ fn every_algorithm_reports_the_same_surviving_configurations() {
     let text = "0 inv w1; 0 info; 1 inv w2; 2 inv w3; 3 inv r; 3 ok 3; 2 ok; 3 inv r; 3 ok 1; 3 \
                 inv r; 3 ok 3; 1 ok";
     let explained =
-        [Algorithm::Auto, Algorithm::DepthFirst, Algorithm::BreadthFirst].map(|algorithm| {
-            let mut config = CheckConfig::linearizable("register", Some(Value::Int(0))).unwrap();
-            config.context.algorithm = algorithm;
-            let verdict = config.check(&mini::history(text)).unwrap();
-            let mut configurations = proofs(&verdict)[0].1.surviving.configurations.clone();
-            configurations.sort_by_key(|one| (one.state.clone(), one.linearized.clone()));
-            configurations
-        });
+        [Algorithm::Auto, Algorithm::Only(Search::DepthFirst), Algorithm::Only(Search::JustInTime)]
+            .map(|algorithm| {
+                let mut config =
+                    CheckConfig::linearizable("register", Some(Value::Int(0))).unwrap();
+                config.context.algorithm = algorithm;
+                let verdict = config.check(&mini::history(text)).unwrap();
+                let mut configurations = proofs(&verdict)[0].1.surviving.configurations.clone();
+                configurations.sort_by_key(|one| (one.state.clone(), one.linearized.clone()));
+                configurations
+            });
     assert!(explained[0].iter().any(|one| one.crashed == [0]), "{explained:#?}");
     assert!(
         explained[1] == explained[2] && explained[1].iter().all(|one| explained[0].contains(one)),

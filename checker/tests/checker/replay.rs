@@ -1,7 +1,7 @@
 //! A model's optimization hints, such as `is_pure`, must not cause a false `valid` even if they are
 //! wrong: every linearization is replayed with `step` alone.
 
-use labrys_checker::linearizable::Algorithm;
+use labrys_checker::linearizable::{Algorithm, Search};
 use labrys_checker::models::{Register, RegisterCall};
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_checker::{Class, ClassCall, Context, Linearizable, Meaning, Model, ModelError};
@@ -70,8 +70,8 @@ fn a_false_hint_gives_unknown_with_a_bug_report() {
     let stale = "0 inv w1; 0 ok; 0 inv r; 0 ok 0";
     for (hint, algorithm, text) in [
         (FalseHint::InitialValue, Algorithm::Auto, "0 inv r; 0 ok 7; 0 inv w1; 0 ok"),
-        (FalseHint::WritesArePure, Algorithm::DepthFirst, stale),
-        (FalseHint::WritesArePure, Algorithm::BreadthFirst, stale),
+        (FalseHint::WritesArePure, Algorithm::Only(Search::DepthFirst), stale),
+        (FalseHint::WritesArePure, Algorithm::Only(Search::JustInTime), stale),
     ] {
         let model = || WronglyHinted(Register::new(Value::Int(0)), hint);
         let history = mini::history(text);

@@ -14,6 +14,7 @@ use std::fmt::{self, Debug};
 use std::hash::Hash;
 use std::time::{Duration, Instant};
 
+use labrys_search::Algorithm;
 pub use labrys_search::Influence;
 use labrys_search::budget::{Budget, Meter};
 use labrys_search::turns::Turns;
@@ -172,12 +173,14 @@ pub struct Checker<'m, M: Model> {
     hints: Option<&'m dyn Hints<State = M::State, Op = M::Op>>,
     time_limit: Option<Duration>,
     memory_limit_bytes: Option<usize>,
+    algorithm: Algorithm,
 }
 
 impl<'m, M: Model> Checker<'m, M> {
     /// Creates a checker without hints or limits.
     pub fn new(model: &'m M) -> Self {
-        Checker { model, hints: None, time_limit: None, memory_limit_bytes: None }
+        let algorithm = Algorithm::General;
+        Checker { model, hints: None, time_limit: None, memory_limit_bytes: None, algorithm }
     }
 
     /// Creates a checker that relies on the model's [`Hints`].
@@ -199,6 +202,13 @@ impl<'m, M: Model> Checker<'m, M> {
     #[must_use]
     pub fn memory_limit(self, bytes: usize) -> Self {
         Checker { memory_limit_bytes: Some(bytes), ..self }
+    }
+
+    /// Chooses the searches, for the benchmark that measures what each is worth.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn algorithm(self, algorithm: Algorithm) -> Self {
+        Checker { algorithm, ..self }
     }
 
     /// Checks `history`, which may be in any order.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use labrys_search::Found;
 use labrys_search::budget::{Exhausted, Meter, Pace};
 use labrys_search::order::{self, Link, Touching};
 use labrys_search::problem::Problem;
-use labrys_search::search::Found;
 use labrys_search::{
     Algorithm, Call, Completed, Finding, Independence, Influence, Interval, Machine, Mention,
     State, Turn, solve,
@@ -116,7 +116,8 @@ impl Partition {
             let op = &machine.history[position].op;
             format!("#{position} ({})", machine.checker.model.describe_op(op))
         };
-        let mut answer = search(machine, &self.intervals, &describe, meter, turn)?;
+        let algorithm = machine.checker.algorithm;
+        let mut answer = search(machine, &self.intervals, algorithm, &describe, meter, turn)?;
         if let Answer::Linearizable(order) = &answer
             && !order::is_kept(&self.touching, order)
         {
@@ -147,7 +148,8 @@ impl Partition {
             interval.with(*calls.entry(interval.call).or_insert(Call(number)))
         };
         let intervals: Vec<Interval<Call>> = (0..).zip(&linked).map(intern).collect();
-        search(&InSequence { inner: machine, links: &links }, &intervals, describe, meter, turn)
+        let machine = InSequence { inner: machine, links: &links };
+        search(&machine, &intervals, Algorithm::General, describe, meter, turn)
     }
 
     /// Checks a linearization against the definition, with the model's `step` alone. So no hint and
@@ -183,6 +185,7 @@ impl Partition {
 fn search(
     machine: &dyn Machine,
     intervals: &[Interval<Call>],
+    algorithm: Algorithm,
     describe: &dyn Fn(usize) -> String,
     meter: &Meter<'_>,
     turn: Turn<'_>,
@@ -191,7 +194,7 @@ fn search(
         Ok(problem) => problem.without_unobserved(),
         Err(exhausted) => return Some(Answer::Unknown(exhausted.to_string())),
     };
-    let solved = solve(machine, &problem, Algorithm::General, meter, turn);
+    let solved = solve(machine, &problem, algorithm, meter, turn);
     let listed = |positions: &[u32]| -> Vec<String> {
         positions.iter().map(|&at| describe(intervals[at as usize].operation as usize)).collect()
     };

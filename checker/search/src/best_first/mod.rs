@@ -58,10 +58,10 @@ mod window;
 
 use crate::budget::{Exhausted, Meter};
 use crate::compiled::{REFUSED, StateId};
-use crate::lane::Rival;
+use crate::found::{Found, Taken};
 use crate::machine::Machine;
 use crate::problem::{NONE, Problem};
-use crate::search::{Found, Taken};
+use crate::rival::Rival;
 use crate::stepper::Stepper;
 use agenda::Agenda;
 use moves::Behaviour;

@@ -4,11 +4,11 @@
 use super::BestFirst;
 use super::agenda::Cost;
 use super::nodes::{Mark, NodeId, Phase};
+use crate::bits::{clear, has, set};
 use crate::budget::Exhausted;
 use crate::compiled::{CallId, REFUSED, StateId};
-use crate::frontier::{clear, has, set};
+use crate::found::Taken;
 use crate::problem::Entry;
-use crate::search::Taken;
 
 /// Maximum number of operations that one move tries to hide.
 const HIDDEN_LIMIT: usize = 24;

@@ -6,13 +6,13 @@ use std::ops::{Index, IndexMut};
 use rustc_hash::FxHashMap;
 
 use super::agenda::{Cost, MAX_COST};
+use crate::bits::{append, has};
 use crate::budget::{Exhausted, Meter};
 use crate::compiled::StateId;
 use crate::crashed::CrashSets;
-use crate::frontier::{append, has};
+use crate::found::Taken;
 use crate::memo::Memo;
 use crate::problem::{NONE, Problem};
-use crate::search::Taken;
 use crate::stepper::Stepper;
 use crate::uses::{Uses, UsesId};
 

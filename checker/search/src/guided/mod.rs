@@ -24,12 +24,12 @@ use rustc_hash::FxHashSet;
 
 use crate::budget::{Exhausted, Meter};
 use crate::compiled::{REFUSED, StateId};
+use crate::found::{Found, Taken};
 use crate::independence::{Independence, Projections};
-use crate::lane::{Refutation, Rival};
 use crate::machine::Machine;
 use crate::oracle::{Oracle, RETIRED};
 use crate::problem::Problem;
-use crate::search::{Found, Taken};
+use crate::rival::{Refutation, Rival};
 use crate::timeline::{OpId, Timeline};
 use crate::values::Values;
 use guide::Guide;
@@ -50,7 +50,7 @@ struct Unfinished {
     tried: usize,
 }
 
-pub(crate) struct Search<'p> {
+pub(crate) struct Guided<'p> {
     oracle: Oracle<'p>,
     values: Values,
     guide: Guide,
@@ -74,7 +74,7 @@ pub(crate) struct Search<'p> {
     prepared: (u64, usize),
 }
 
-impl<'p> Search<'p> {
+impl<'p> Guided<'p> {
     /// Prepares the search for an order that reaches the level `goal`. That takes a few steps for
     /// each pair of concurrent operations, and usually far fewer.
     pub fn new(
@@ -95,7 +95,7 @@ impl<'p> Search<'p> {
             op.is_optional() && member.is_none() && window.end == op.end
         });
         let is_spare = is_spare.collect();
-        Ok(Search {
+        Ok(Guided {
             prepared: (oracle.work(), values.bytes() + guide.bytes()),
             impatient_at: PATIENCE,
             tree: Tree::new(timeline, is_spare),
@@ -204,7 +204,7 @@ impl<'p> Search<'p> {
     }
 }
 
-impl Rival for Search<'_> {
+impl Rival for Guided<'_> {
     fn run(&mut self, until: u64) -> Result<Option<Found>, Exhausted> {
         loop {
             if self.furthest.0 as usize == self.tree.timeline.completes.len() {

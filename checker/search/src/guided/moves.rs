@@ -2,7 +2,7 @@
 
 use rustc_hash::FxHashSet;
 
-use super::Search;
+use super::Guided;
 use super::tree::Tree;
 use crate::budget::Exhausted;
 use crate::compiled::{CallId, REFUSED, StateId};
@@ -16,7 +16,7 @@ const SPARE: usize = 48;
 /// The number of operations that have not started, but are considered before a wildcard is used.
 const COMING: usize = 512;
 
-impl Search<'_> {
+impl Guided<'_> {
     fn call(&self, op: OpId) -> CallId {
         self.tree.timeline.ops[op].call
     }
@@ -83,7 +83,7 @@ impl Search<'_> {
         }
     }
 
-    /// Returns the advised move. `row` is the result of [`Search::settle`].
+    /// Returns the advised move. `row` is the result of [`Guided::settle`].
     pub(super) fn advised(
         &mut self,
         due: OpId,

@@ -5,10 +5,10 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::{Projections, Relation, crowding};
 use crate::budget::{Exhausted, Meter};
 use crate::compiled::{REFUSED, StateId};
+use crate::found::Taken;
 use crate::machine::Machine;
 use crate::oracle::{INITIAL, Oracle};
 use crate::problem::Problem;
-use crate::search::Taken;
 use crate::timeline::{Op, Timeline};
 use crate::values::{ValueId, Values};
 

@@ -29,10 +29,10 @@ use rustc_hash::FxHashSet;
 
 use crate::budget::Exhausted;
 use crate::compiled::CallId;
-use crate::lane::Refutation;
 use crate::mention::Mention;
 use crate::oracle::Oracle;
 use crate::problem::NONE;
+use crate::rival::Refutation;
 use crate::timeline::{Op, OpId, Timeline};
 use crate::values::{ValueId, Values};
 pub(crate) use breach::find_breach;

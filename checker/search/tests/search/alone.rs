@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use labrys_search::Found;
 use labrys_search::budget::{Budget, Meter};
 use labrys_search::problem::Problem;
-use labrys_search::search::Found;
 use labrys_search::{
-    Algorithm, Call, Completed, Finding, Independence, Interval, Machine, Mention, State, Turn,
-    order, solve,
+    Algorithm, Call, Completed, Finding, Independence, Interval, Machine, Mention, Search, State,
+    Turn, order, solve,
 };
 use labrys_seed::{Rng, Seed};
 use rand::RngExt as _;
@@ -324,7 +324,7 @@ fn the_guided_search_and_the_merged_search_each_agree_with_brute_force() {
     for (kind, history, level) in small_histories(&all_kinds()) {
         let is_invalid = usize::from(level < completed(&history));
         counts[is_invalid][0] += 1;
-        for algorithm in [Algorithm::Guided, Algorithm::Merged] {
+        for algorithm in [Algorithm::Only(Search::Guided), Algorithm::Only(Search::Merged)] {
             let machine = Counting::new(kind, &history, Independence::Undeclared);
             let (verdict, _) = machine.check(algorithm, 2_000);
             counts[is_invalid][1] += usize::from(is_decided(&verdict, level, &machine));
@@ -338,7 +338,9 @@ fn the_guided_search_and_the_merged_search_each_agree_with_brute_force() {
 fn a_model_that_fails_in_speculation_causes_no_verdict_and_loses_none() {
     for (fails_after, (kind, history, level)) in (0..40).cycle().zip(small_histories(&all_kinds()))
     {
-        for algorithm in [Algorithm::Guided, Algorithm::Merged, Algorithm::General] {
+        for algorithm in
+            [Algorithm::Only(Search::Guided), Algorithm::Only(Search::Merged), Algorithm::General]
+        {
             let machine =
                 Counting { fails_after, ..Counting::new(kind, &history, Independence::Undeclared) };
             let (verdict, _) = machine.check(algorithm, 1_000_000);
@@ -352,7 +354,7 @@ fn proofs_from_independent_values_agree_with_brute_force() {
     let (mut invalid, mut proved) = (0, 0);
     for (kind, history, level) in small_histories(&INDEPENDENT) {
         let machine = Counting::new(kind, &history, Independence::Declared);
-        let (verdict, finding) = machine.check(Algorithm::Guided, 20_000);
+        let (verdict, finding) = machine.check(Algorithm::Only(Search::Guided), 20_000);
         is_decided(&verdict, level, &machine);
         invalid += usize::from(level < completed(&history));
         match finding {
@@ -401,7 +403,7 @@ fn a_queue_with_a_capacity_is_never_refuted_or_suspected_by_a_few_values() {
             let history = generate(Shape { kind, unknown_percent, ..BUSY }, seed);
             for independence in [Independence::Declared, Independence::Undeclared] {
                 let machine = Counting::new(kind, &history, independence);
-                let (verdict, finding) = machine.check(Algorithm::Guided, 60_000);
+                let (verdict, finding) = machine.check(Algorithm::Only(Search::Guided), 60_000);
                 assert!(!matches!(verdict, Verdict::Invalid(..)), "{kind:?} {seed}: {finding:?}");
                 assert!(
                     matches!(finding, None | Some(Finding::Breach(_))),

@@ -7,10 +7,12 @@ mod reference;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use labrys_search::Found;
 use labrys_search::budget::{Budget, Exhausted, Meter};
 use labrys_search::problem::Problem;
-use labrys_search::search::Found;
-use labrys_search::{Algorithm, Call, Completed, Interval, Machine, State, Turn, order, solve};
+use labrys_search::{
+    Algorithm, Call, Completed, Interval, Machine, Search, State, Turn, order, solve,
+};
 use models::{Kind, Op, Shape, Timed, generate, step};
 
 /// The factor of the guarantee, and what a lane may overshoot its share by in these histories.
@@ -117,7 +119,7 @@ fn the_search_takes_at_most_eight_times_the_steps_of_the_plain_algorithm() {
             "seed {seed}, {shape:?}: {} steps against {steps}",
             found.steps
         );
-        let plain = solved(&history, Algorithm::Plain, u32::MAX);
+        let plain = solved(&history, Algorithm::Only(Search::Wgl), u32::MAX);
         assert!(
             plain.level == Ok(level) && plain.steps <= steps,
             "seed {seed}, {shape:?}: {} steps against {steps}",
@@ -151,7 +153,11 @@ fn every_search_gets_as_far_as_the_plain_algorithm_on_small_histories() {
         let history = generate(shape, seed as u64);
         let Some((level, _)) = reference::search(&history, REFERENCE_LIMIT) else { continue };
         invalid += usize::from(level < completed(&history));
-        for algorithm in [Algorithm::BestFirst, Algorithm::Plain, Algorithm::DepthFirst] {
+        for algorithm in [
+            Algorithm::Only(Search::BestFirst),
+            Algorithm::Only(Search::Wgl),
+            Algorithm::Only(Search::DepthFirst),
+        ] {
             assert_eq!(
                 solved(&history, algorithm, u32::MAX).level,
                 Ok(level),
@@ -191,7 +197,7 @@ fn completed_operations_are_reordered_before_all_orders_of_crashed_ones_are_trie
     history.push(timed(Op::Clear, 100, Some(101)));
     history.extend((1..=3).map(|n| timed(Op::Append(n), 110 + n as u64, Some(120 + n as u64))));
     history.push(timed(Op::ReadAll(Some(vec![3, 2, 1])), 130, Some(131)));
-    assert_eq!(solved(&history, Algorithm::BestFirst, 500).level, Ok(5));
+    assert_eq!(solved(&history, Algorithm::Only(Search::BestFirst), 500).level, Ok(5));
 }
 
 #[test]
@@ -206,7 +212,7 @@ fn reads_and_overwritten_writes_need_no_declaration() {
             (0..20).map(|n| timed(concurrent(n), 0, 10 + n as u64)).collect();
         history
             .extend([timed(Op::Write(0, 77), 40, 41), timed(Op::ReadAll(Some(vec![-1])), 50, 51)]);
-        let found = solved(&history, Algorithm::BestFirst, 100_000);
+        let found = solved(&history, Algorithm::Only(Search::BestFirst), 100_000);
         assert_eq!(found.level, Ok(21), "{:?}", history[0]);
     }
 }

@@ -23,7 +23,7 @@ use crate::builtin::catalog;
 use crate::linearizable::minimal::Bonds;
 use crate::linearizable::removal::Removal;
 use crate::linearizable::{
-    self, Algorithm, Call, Decision, Interval, Operations, Turn, decide_erased,
+    self, Algorithm, Call, Decision, Interval, Operations, Search, Turn, decide_erased,
 };
 use crate::types::checker::Context;
 use crate::types::model::Model;
@@ -73,10 +73,10 @@ fn check_history<O: Object>(number: u64, coverage: &mut Coverage) {
 /// The algorithms that are tested besides `Auto`.
 const ALGORITHMS: [Algorithm; 5] = [
     Algorithm::General,
-    Algorithm::DepthFirst,
-    Algorithm::BreadthFirst,
-    Algorithm::BestFirst,
-    Algorithm::Plain,
+    Algorithm::Only(Search::DepthFirst),
+    Algorithm::Only(Search::JustInTime),
+    Algorithm::Only(Search::BestFirst),
+    Algorithm::Only(Search::Wgl),
 ];
 
 /// Checks one partition with some operations pending, as the search for counterexamples does.

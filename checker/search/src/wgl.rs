@@ -1,22 +1,22 @@
-//! The plain algorithm, which the other searches are measured against.
+//! WGL, which the other searches are measured against.
 //!
-//! This is the search of Wing and Gong with Lowe's cache (see [`crate::search`] for the sources),
-//! as Porcupine implements it. A crashed operation completes after all others. Operations are tried
-//! in order of invocation, so a crashed one is tried as early as possible.
+//! This is the search of Wing and Gong with Lowe's cache (see [`crate::depth_first`] for the
+//! sources), as Porcupine implements it. A crashed operation completes after all others. Operations
+//! are tried in order of invocation, so a crashed one is tried as early as possible.
 //!
 //! It departs from that algorithm in two ways, which only save steps. It stops when all completed
 //! operations are linearized. And of equal crashed operations it tries only the first unused one,
 //! since a later one would fail in the same way.
 
+use crate::bits::{append, clear, set};
 use crate::budget::{Exhausted, Meter};
 use crate::compiled::{REFUSED, StateId};
 use crate::crashed::CrashSets;
-use crate::frontier::{append, clear, set};
-use crate::lane::Rival;
+use crate::found::{Found, Taken};
 use crate::machine::Machine;
 use crate::memo::Memo;
 use crate::problem::Problem;
-use crate::search::{Found, Taken};
+use crate::rival::Rival;
 use crate::stepper::Stepper;
 use crate::uses::{Uses, UsesId};
 
@@ -44,7 +44,7 @@ struct Frame {
     level: u32,
 }
 
-pub(crate) struct Plain<'p> {
+pub(crate) struct Wgl<'p> {
     problem: &'p Problem,
     meter: &'p Meter<'p>,
     stepper: Stepper<'p>,
@@ -68,11 +68,11 @@ pub(crate) struct Plain<'p> {
     shared: usize,
 }
 
-impl<'p> Plain<'p> {
+impl<'p> Wgl<'p> {
     pub fn new(model: &'p dyn Machine, problem: &'p Problem, meter: &'p Meter<'p>) -> Self {
         let links = links(problem);
         let key = vec![0; 2 + problem.slots.div_ceil(64)];
-        Plain {
+        Wgl {
             problem,
             meter,
             stepper: Stepper::new(model, problem, meter),
@@ -163,7 +163,7 @@ impl<'p> Plain<'p> {
     }
 }
 
-impl Rival for Plain<'_> {
+impl Rival for Wgl<'_> {
     fn work(&self) -> u64 {
         self.stepper.tried
     }

@@ -1,4 +1,4 @@
-//! The breadth-first search, level by level.
+//! The just-in-time search, which is breadth-first: level by level.
 //!
 //! This is Lowe's just-in-time linearization ("Testing for linearizability", Concurrency Computat.:
 //! Pract. Exper. 29, 2017, section 3), as in Knossos's `linear`. The search keeps a set of
@@ -18,7 +18,7 @@
 //! has at least its bits (operations before the cut are done, the others available), and has used
 //! no more crashed operations. By induction over the steps, each rule keeps such a configuration.
 //!
-//! - **Dominance** ([`super::frontier`]). If a configuration follows the order, then so does any
+//! - **Dominance** (`frontier`). If a configuration follows the order, then so does any
 //!   configuration that dominates it.
 //! - **Pure operations** in flight are marked done as soon as they are legal. This only adds a bit.
 //! - **Equal calls in flight.** Of available operations with equal calls, only the one that
@@ -30,14 +30,14 @@
 //!   others. They are used only if they can influence an operation in flight, which is the case in
 //!   an order that places them as late as possible.
 //! - **Hidden writes.** A *blind write* is legal in every state and always leads to the same state
-//!   ([`super::domain`]). Let w be a blind write that is taken now. Any other blind write in flight
+//!   ([`crate::domain`]). Let w be a blind write that is taken now. Any other blind write in flight
 //!   can be placed directly before w without affecting any later state. So all these *hidden*
 //!   writes become done and stay available. If one of them is later used for its effect, it is
 //!   placed there instead of before w, which does not affect the others. In addition, one operation
 //!   y of any kind that is legal in the state before w can be placed before all hidden writes, and
 //!   also becomes done and stays available. (Only one, because a second might be legal only after
 //!   the first.) Subsets of hidden writes are therefore never enumerated. The rule only adds bits,
-//!   so it loses nothing, and [`super::path`] constructs the order that justifies them.
+//!   so it loses nothing, and `path` constructs the order that justifies them.
 //!
 //! # Beam width
 //!
@@ -48,20 +48,21 @@
 //! discarded something, with four times the width.
 
 mod extend;
+mod frontier;
+mod path;
 
 use rustc_hash::FxHashMap;
 
-use super::compiled::{Compiled, StateId, WORK_PER_STEP};
-use super::crashed::CrashSets;
-use super::domain::{Domain, blind_writes};
-use super::frontier::{
-    Antichain, Bits, Configuration, clear, difference, has, intersection, set, union,
-};
-use super::path::{PathId, Paths, Start};
-use super::problem::{Entry, Problem};
-use super::search::{Found, Taken};
+use self::frontier::{Antichain, Configuration};
+use self::path::{PathId, Paths, Start};
+use crate::bits::{Bits, clear, difference, has, intersection, set, union};
 use crate::budget::{Account, Exhausted, Meter, Pace, Pulse};
+use crate::compiled::{Compiled, StateId, WORK_PER_STEP};
+use crate::crashed::CrashSets;
+use crate::domain::{Domain, blind_writes};
+use crate::found::{Found, Taken};
 use crate::machine::{Machine, State};
+use crate::problem::{Entry, Problem};
 
 /// Survivors processed between two budget checks.
 const SURVIVORS_PER_CHECK: usize = 1 << 12;
@@ -73,13 +74,13 @@ const SURVIVORS_PER_WIDTH: usize = 4;
 /// width.
 const CHECKS_PER_WIDTH: usize = 16;
 
-/// Derived data that the breadth-first search needs in addition to [`Problem`].
+/// Derived data that the just-in-time search needs in addition to [`Problem`].
 pub(crate) struct Facts {
     /// The level at which each entry comes in flight.
     pub arrival: Vec<u32>,
     /// For each call, whether it is a blind write.
     pub blind_writes: Vec<bool>,
-    /// Whether the state space is small ([`super::domain`]).
+    /// Whether the state space is small ([`crate::domain`]).
     pub has_few_states: bool,
 }
 
@@ -146,8 +147,8 @@ struct Item {
     before: Option<StateId>,
 }
 
-/// A breadth-first search with up to 64 · `W` slots.
-pub struct Breadth<'p, const W: usize> {
+/// A just-in-time search with up to 64 · `W` slots.
+pub struct JustInTime<'p, const W: usize> {
     problem: &'p Problem,
     facts: Facts,
     compiled: Compiled<'p>,
@@ -185,10 +186,10 @@ pub struct Breadth<'p, const W: usize> {
     reported: u64,
 }
 
-impl<'p, const W: usize> Breadth<'p, W> {
+impl<'p, const W: usize> JustInTime<'p, W> {
     /// Creates a search that counts the uses of the `counted` groups of crashed operations, like
-    /// `super::search::Search`. It begins in `initial`, or in the model's state, and stops at
-    /// level `goal`, or at the end.
+    /// the depth-first one. It begins in `initial`, or in the model's state, and stops at level
+    /// `goal`, or at the end.
     pub fn new(
         model: &'p dyn Machine,
         problem: &'p Problem,
@@ -207,7 +208,7 @@ impl<'p, const W: usize> Breadth<'p, W> {
             used: CrashSets::EMPTY,
             path: Paths::ROOT,
         };
-        Breadth {
+        JustInTime {
             problem,
             facts: Facts::of(model, problem, &compiled.states, meter),
             compiled,

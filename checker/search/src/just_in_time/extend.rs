@@ -1,17 +1,17 @@
-//! The steps of [`Breadth`] between two completions: extending a configuration by operations in
+//! The steps of [`JustInTime`] between two completions: extending a configuration by operations in
 //! flight.
 
-use super::{Breadth, Item, Move, Options};
+use super::frontier::Configuration;
+use super::{Item, JustInTime, Move, Options};
+use crate::bits::{Bits, append, clear, difference, has, intersection, set, union};
 use crate::budget::{Account, Exhausted};
 use crate::compiled::{CallId, REFUSED, StateId};
 use crate::crashed::CrashSetId;
-use crate::frontier::{
-    Bits, Configuration, append, clear, difference, has, intersection, set, union,
-};
+use crate::crashed::UNCOUNTED;
+use crate::found::Taken;
 use crate::problem::{Group, NONE};
-use crate::search::{Taken, UNCOUNTED};
 
-impl<const W: usize> Breadth<'_, W> {
+impl<const W: usize> JustInTime<'_, W> {
     /// Records a configuration in which all legal pure operations are done. `slot` holds the
     /// operation that completes at this level, and `was_done` says whether it was done before the
     /// last step. The configuration survives the level if that operation is done, unless it was

@@ -1,16 +1,16 @@
-//! The paths of the breadth-first search, and their reconstruction as orders.
+//! The paths of the just-in-time search, and their reconstruction as orders.
 //!
 //! Only non-pure steps are stored, each with its level, in a tree that all configurations share.
 //! Unreferenced steps are garbage-collected periodically, so the tree holds only the prefix that
 //! the surviving configurations share, which is linear in the history, and the steps in which their
 //! paths differ.
 
-use super::breadth::Facts;
-use super::compiled::{Compiled, REFUSED, StateId};
-use super::frontier::append;
-use super::problem::{NONE, Problem};
-use super::search::Taken;
+use super::Facts;
+use crate::bits::append;
 use crate::budget::{Exhausted, Pace};
+use crate::compiled::{Compiled, REFUSED, StateId};
+use crate::found::Taken;
+use crate::problem::{NONE, Problem};
 
 /// Index of a step, or [`Paths::ROOT`] for the empty path.
 pub type PathId = u32;

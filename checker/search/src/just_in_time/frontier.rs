@@ -1,10 +1,10 @@
-//! Configurations of the breadth-first search, and sets of them without dominated members.
+//! Configurations of the just-in-time search, and sets of them without dominated members.
 //!
 //! A configuration has two bits for each operation in flight. *Done* means that the operation has a
 //! place in the order, so the configuration will survive its completion. *Available* means that a
 //! later step can still apply the operation to the state. An unlinearized operation is available
 //! but not done, and a used one is done but not available. An operation that can be hidden before a
-//! blind write is both (see [`super::breadth`]).
+//! blind write is both (see [`super`]).
 //!
 //! **Dominance.** Configuration A dominates B if it has the same state, has all bits of B, and has
 //! used no more crashed operations. Every step of B is then a step of A that preserves this
@@ -15,27 +15,16 @@ use std::hash::Hasher;
 use hashbrown::HashTable;
 use rustc_hash::FxHasher;
 
-use super::compiled::StateId;
-use super::crashed::{CrashSetId, CrashSets};
 use super::path::PathId;
+use crate::bits::{Bits, append};
+use crate::compiled::StateId;
+use crate::crashed::{CrashSetId, CrashSets};
 
 /// Configurations per state that are scanned for dominance. Beyond these, only duplicates are
 /// detected.
 const DOMINANCE_SCAN_LIMIT: usize = 512;
 
-/// Like `Vec::push`, but grows by an eighth: doubling a large vector could exceed the memory limit.
-#[inline]
-pub(crate) fn append<T>(items: &mut Vec<T>, item: T) {
-    if items.len() == items.capacity() {
-        items.reserve_exact(64.max(items.len() / 8));
-    }
-    items.push(item);
-}
-
-/// One bit for each slot.
-pub type Bits<const W: usize> = [u64; W];
-
-/// A node of the breadth-first search.
+/// A node of the just-in-time search.
 #[derive(Clone, Copy, Debug)]
 pub struct Configuration<const W: usize> {
     /// Operations in flight that already have a place in the order.
@@ -138,34 +127,4 @@ impl<const W: usize> Antichain<W> {
             + self.by_state.capacity() * (size_of::<Vec<u32>>() + 16)
             + listed * 2 * size_of::<u32>()
     }
-}
-
-#[inline]
-pub(crate) fn set(bits: &mut [u64], bit: u32) {
-    bits[bit as usize / 64] |= 1 << (bit % 64);
-}
-
-#[inline]
-pub(crate) fn clear(bits: &mut [u64], bit: u32) {
-    bits[bit as usize / 64] &= !(1 << (bit % 64));
-}
-
-#[inline]
-pub fn has(bits: &[u64], bit: u32) -> bool {
-    bits[bit as usize / 64] >> (bit % 64) & 1 == 1
-}
-
-#[inline]
-pub(crate) fn union<const W: usize>(one: &Bits<W>, other: &Bits<W>) -> Bits<W> {
-    std::array::from_fn(|word| one[word] | other[word])
-}
-
-#[inline]
-pub(crate) fn intersection<const W: usize>(one: &Bits<W>, other: &Bits<W>) -> Bits<W> {
-    std::array::from_fn(|word| one[word] & other[word])
-}
-
-#[inline]
-pub(crate) fn difference<const W: usize>(one: &Bits<W>, other: &Bits<W>) -> Bits<W> {
-    std::array::from_fn(|word| one[word] & !other[word])
 }

@@ -89,39 +89,17 @@
 //! pure operations first can only increase it, and crashed operations do not count.
 
 use super::compiled::{CallId, Compiled, REFUSED, StateId, UNREACHABLE, WORK_PER_STEP};
-use super::crashed::{CrashSetId, CrashSets};
-use super::frontier::{clear, has, set};
+use super::crashed::{CrashSetId, CrashSets, UNCOUNTED};
 use super::memo::Memo;
 use super::problem::{Entry, Group, NONE, Problem};
+use crate::bits::{clear, has, set};
 use crate::budget::{Account, Exhausted, Meter, Pulse};
+use crate::found::{Found, Taken};
 use crate::machine::Machine;
 
 /// Number of further configurations that a search may enter after reaching its target, to look for
 /// a longer order to report.
 pub(crate) const CONFIGURATIONS_FOR_LONGER: u64 = 20_000;
-
-/// The pseudo-group that counts the uses of all uncounted groups together.
-pub(crate) const UNCOUNTED: u32 = u32::MAX;
-
-/// The operation that a step linearizes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Taken {
-    Entry(u32),
-    /// The next unused member of a group of crashed operations.
-    Crashed(u32),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found {
-    Linearization(Vec<Taken>),
-    Nothing {
-        level: u32,
-        /// An order that reaches `level` and does not end in a crashed operation. It is a longest
-        /// such order, unless the search was told to stop at a lower target.
-        longest: Vec<Taken>,
-    },
-    GivenUp(Exhausted),
-}
 
 /// A step that could be taken next.
 #[derive(Clone, Copy, Debug)]
@@ -148,7 +126,7 @@ struct Frame {
     state_before: StateId,
     used_before: CrashSetId,
     level_before: u32,
-    /// Its candidates begin at `start` in [`Search::candidates`]; `next` is the first untried one.
+    /// Its candidates begin at `start` in the list of all; `next` is the first untried one.
     next: usize,
     start: usize,
 }
@@ -163,7 +141,7 @@ struct Best {
     shared: usize,
 }
 
-pub(crate) struct Search<'p> {
+pub(crate) struct DepthFirst<'p> {
     problem: &'p Problem,
     compiled: Compiled<'p>,
     level: u32,
@@ -207,7 +185,7 @@ pub(crate) struct Search<'p> {
     reported: u64,
 }
 
-impl<'p> Search<'p> {
+impl<'p> DepthFirst<'p> {
     /// Creates a search that counts the uses of the `counted` groups. If `target` is not the last
     /// level, the search stops soon after reaching it. It then reports no linearization, which is a
     /// proof only if `target` is known to be an upper bound on the reachable level.
@@ -220,7 +198,7 @@ impl<'p> Search<'p> {
         assert_eq!(counted.len(), problem.groups.len());
         let counts_total = !model.is_finite();
         let words = problem.slots.div_ceil(64);
-        let mut search = Search {
+        let mut search = DepthFirst {
             problem,
             compiled: Compiled::new(model, &problem.calls),
             level: 0,
@@ -621,7 +599,7 @@ impl<'p> Search<'p> {
         }
     }
 
-    /// Undoes [`Search::take`], except for the crash set.
+    /// Undoes [`DepthFirst::take`], except for the crash set.
     fn undo(&mut self, taken: Taken, level_before: u32) {
         let Taken::Entry(entry) = taken else { return };
         while self.level > level_before {
