@@ -38,6 +38,8 @@ var register = checker.Model{
 			return out == nil || out == state, state
 		case "write":
 			return true, op.numbers[0]
+		case "swap":
+			return out == nil || out == state, op.numbers[0]
 		default:
 			if state.(int64) == op.numbers[0] {
 				return out != false, op.numbers[1]
@@ -71,7 +73,8 @@ var kv = checker.Model{
 		case "put":
 			return true, op.text
 		default:
-			return true, state.(string) + op.text
+			next := state.(string) + op.text
+			return op.f == "append" || out == nil || out == next, next
 		}
 	},
 }
@@ -91,7 +94,40 @@ var bank = checker.Model{
 		}
 		balances[op.numbers[0]] -= op.numbers[2]
 		balances[op.numbers[1]] += op.numbers[2]
-		return true, balances
+		return op.f == "transfer" || out == nil || out == balances[op.numbers[0]], balances
+	},
+}
+
+var stock = checker.Model{
+	Init: func() interface{} { return int64(0) },
+	Hash: func(state interface{}) uint64 { return uint64(state.(int64)) },
+	Step: func(state, in, out interface{}) (bool, interface{}) {
+		op, items := in.(input), state.(int64)
+		switch amount := op.numbers[0]; {
+		case op.f == "count":
+			return out == nil || out == state, state
+		case op.f != "reserve":
+			return op.f == "restock" || out == nil || out == items+amount, items + amount
+		case items >= amount:
+			return out != false, items - amount
+		default:
+			return out != true, state
+		}
+	},
+}
+
+var versioned = checker.Model{
+	Init: func() interface{} { return [2]int64{} },
+	Hash: func(state interface{}) uint64 { return uint64(state.([2]int64)[0]) },
+	Step: func(state, in, out interface{}) (bool, interface{}) {
+		switch op := in.(input); {
+		case op.f == "get":
+			return out == nil || out == state, state
+		case op.numbers[0] == state.([2]int64)[0]:
+			return out != false, [2]int64{op.numbers[0] + 1, op.numbers[1]}
+		default:
+			return out != true, state
+		}
 	},
 }
 
@@ -106,7 +142,7 @@ func decoded[T any](raw json.RawMessage) (value T) {
 
 func operation(model string, l line) checker.Operation {
 	in := input{f: l.F, key: l.Key}
-	var out interface{} = true
+	var out interface{}
 	switch {
 	case model == "kv":
 		in.text, out = decoded[string](l.Value), decoded[string](l.Result)
@@ -115,12 +151,15 @@ func operation(model string, l line) checker.Operation {
 	case model == "bank":
 		transfer := decoded[struct{ From, To, Amount int64 }](l.Value)
 		in.numbers = [3]int64{transfer.From, transfer.To, transfer.Amount}
-	case l.F == "read":
 		out = decoded[int64](l.Result)
-	case l.F == "write":
-		in.numbers[0] = decoded[int64](l.Value)
-	default:
+	case l.F == "get":
+		out = decoded[[2]int64](l.Result)
+	case l.F == "cas" || l.F == "put":
 		in.numbers, out = decoded[[3]int64](l.Value), decoded[bool](l.Result)
+	case l.F == "reserve":
+		in.numbers[0], out = decoded[int64](l.Value), decoded[bool](l.Result)
+	default:
+		in.numbers[0], out = decoded[int64](l.Value), decoded[int64](l.Result)
 	}
 	if l.Status != "ok" {
 		out, l.End = nil, math.MaxInt64
@@ -140,7 +179,7 @@ func cpuSeconds() (seconds float64) {
 }
 
 func main() {
-	model := map[string]checker.Model{"register": register, "kv": kv, "bank": bank}[os.Args[1]]
+	model := map[string]checker.Model{"register": register, "kv": kv, "bank": bank, "stock": stock, "versioned": versioned}[os.Args[1]]
 	file, err := os.Open(os.Args[2])
 	if err != nil {
 		log.Panic(err)

@@ -8,5 +8,8 @@ def step(state, op):
             yield state
     elif op.f == "write":
         yield op.value
+    elif op.f == "swap":
+        if op.unknown or op.result == state:
+            yield op.value
     elif op.unknown or op.result == (state == op.value[0]):
         yield op.value[1] if state == op.value[0] else state

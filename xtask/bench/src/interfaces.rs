@@ -43,14 +43,7 @@ pub(crate) fn run(lengths: &[usize], seed: Seed) -> anyhow::Result<Report> {
         for (is_valid, verdict) in [(true, "valid"), (false, "invalid")] {
             eprintln!("each interface: {operations} operations, {verdict}");
             heading += &format!(" | {operations}, {verdict}");
-            let row = Row {
-                kind: Kind::Register,
-                operations,
-                clients: 10,
-                timeouts_percent: 0,
-                is_valid,
-            };
-            columns.push(measure(&session, row)?);
+            columns.push(measure(&session, Row::plain(Kind::Register, operations, is_valid))?);
         }
     }
     let line = |(position, first): (usize, &Measurement)| {

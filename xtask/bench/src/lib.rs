@@ -1,4 +1,5 @@
-//! The benchmarks of `cargo xtask bench`: the checker ([`run`]), `labrys check` on [`files`], the
+//! The benchmarks of `cargo xtask bench`: the checker ([`run`], [`variations`]),
+//! `labrys check` on [`files`], the
 //! reference store compared with etcd ([`store`]), and the [`simulation`].
 //!
 //! Each benchmark prints a table with one row per measurement. For the checker and the simulation,
@@ -23,6 +24,7 @@ mod rows;
 pub mod simulation;
 pub mod store;
 pub mod table;
+pub mod variations;
 
 pub use options::{AFTER_HELP, CheckOptions, run};
 pub use row_process::serve_row;

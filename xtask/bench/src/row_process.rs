@@ -11,11 +11,12 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use labrys_checker::linearizable::{Algorithm, Search};
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::verdict::{UnknownKind, Validity, Verdict};
 use labrys_checker::{Budget, CheckSpec};
 use labrys_config::verdict::spec_of_model;
-use labrys_history::Format;
+use labrys_history::{Format, History, ReadOptions, read_history};
 use labrys_seed::Seed;
 use nix::sys::resource::{Resource, UsageWho, getrusage, setrlimit};
 use nix::sys::signal::{Signal, killpg};
@@ -34,8 +35,48 @@ use crate::{files, own};
 const REPEAT_FOR: Duration = Duration::from_millis(200);
 const ROUNDS_LIMIT: usize = 20;
 
+/// The search that a check does without, if any, as its position in [`Search::ALL`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Without(pub Option<usize>);
+
+impl Without {
+    pub const NONE: Without = Without(None);
+
+    fn algorithm(self) -> Algorithm {
+        self.0.map_or(Algorithm::Auto, |position| Algorithm::Without(Search::ALL[position]))
+    }
+}
+
+/// A history for a built-in model.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Source {
+    Generated {
+        row: Row,
+        seed: u64,
+    },
+    /// Its model is inferred.
+    File(PathBuf),
+}
+
+impl Source {
+    fn load(&self) -> anyhow::Result<(History, CheckSpec)> {
+        let (history, spec) = match self {
+            Source::Generated { row, seed } => (
+                row.recipe().history(Seed(*seed))?,
+                spec_of_model(row.kind.model(), Level::default().name()),
+            ),
+            Source::File(path) => {
+                (read_history(path, &ReadOptions::default())?.history, CheckSpec::default())
+            }
+        };
+        Ok((history, CheckSpec { allow_vacuous: true, ..spec }))
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Job {
+    /// Check a history once. Returns [`own::Cell`].
+    CheckOnce { source: Source, without: Without, time_limit: Duration },
     /// Generate the history of a row and check it. Returns [`Checked`].
     Check { row: Row, seed: u64, time_limit: Duration, memory_limit_bytes: usize },
     /// Generate the history of a row and write it to a file. Returns `()`.
@@ -43,7 +84,7 @@ pub(crate) enum Job {
     /// Read a file with the bare parser. Returns its CPU seconds.
     Parse { file: PathBuf },
     /// Check a file with a user's model in Rust. Returns [`own::Cell`].
-    CheckOwn { kind: own::Kind, file: PathBuf, limit_seconds: u64 },
+    CheckOwn { kind: own::Kind, file: PathBuf, limit_seconds: u64, without: Without },
     /// Simulate the store. Returns [`simulation::Cost`].
     Simulate(Runs),
     /// Run a shell command. Returns [`Ran`].
@@ -126,9 +167,12 @@ fn execute(job: Job) -> anyhow::Result<Value> {
             Ok(Value::Null)
         }
         Job::Parse { file } => Ok(json!(files::parse(&file)?)),
-        Job::CheckOwn { kind, file, limit_seconds } => {
+        Job::CheckOnce { source, without, time_limit } => {
+            Ok(json!(check_once(&source, without, time_limit)?))
+        }
+        Job::CheckOwn { kind, file, limit_seconds, without } => {
             send(&Reply::Ready)?;
-            Ok(json!(own::check_in_rust(kind, &file, limit_seconds)?))
+            Ok(json!(own::check_in_rust(kind, &file, limit_seconds, without.algorithm())?))
         }
         Job::Simulate(runs) => {
             send(&Reply::Ready)?;
@@ -140,13 +184,35 @@ fn execute(job: Job) -> anyhow::Result<Value> {
     }
 }
 
+fn check_once(
+    source: &Source,
+    without: Without,
+    time_limit: Duration,
+) -> anyhow::Result<own::Cell> {
+    let (history, spec) = source.load()?;
+    send(&Reply::Ready)?;
+    let before = cpu_used()?;
+    let started = Instant::now();
+    let clock = move || started.elapsed();
+    let budget = Budget::unlimited().with_time_limit(&clock, time_limit);
+    let algorithm = without.algorithm();
+    let context = labrys_checker::Context { budget, algorithm, ..Default::default() };
+    let validity = labrys_import::check(&history, &spec, &context)?.validity;
+    let cpu_seconds = cpu_used()?.saturating_sub(before).as_secs_f64();
+    Ok(if validity.is_unknown() {
+        own::Cell::OverLimit
+    } else {
+        own::Cell::Decided { validity, cpu_seconds }
+    })
+}
+
 fn check_row(
     row: &Row,
     seed: u64,
     time_limit: Duration,
     memory_limit_bytes: usize,
 ) -> anyhow::Result<Checked> {
-    let history = row.recipe().history(Seed(seed))?;
+    let (history, spec) = Source::Generated { row: *row, seed }.load()?;
     // The checker enforces its own limit; this is a backstop for memory that it does not track.
     let data_bytes = status_bytes(|status| status.vmdata)?;
     limit_memory(
@@ -158,10 +224,6 @@ fn check_row(
     let _ = std::fs::write("/proc/self/clear_refs", "5");
     let loaded_bytes = status_bytes(|status| status.vmrss)?;
     send(&Reply::Ready)?;
-    let spec = CheckSpec {
-        allow_vacuous: true,
-        ..spec_of_model(row.kind.model(), Level::default().name())
-    };
     let mut times: Vec<(Duration, Duration)> = Vec::new();
     let begun = Instant::now();
     let verdict = loop {

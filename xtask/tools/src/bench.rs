@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use labrys_bench::files::{self, FileOptions};
 use labrys_bench::simulation::SimulationOptions;
 use labrys_bench::store::{self, LoadOptions, StoreOptions, sharded};
+use labrys_bench::variations::searches::{self, SearchOptions};
+use labrys_bench::variations::{VariationOptions, cliffs};
 use labrys_bench::{CheckOptions, Report};
 use labrys_testbed::namespaces::{self, Entered, TestNamespaces};
 
@@ -27,6 +29,12 @@ enum Bench {
     /// Measure the checker on generated histories, and other checkers on the same histories
     #[command(after_help = labrys_bench::AFTER_HELP)]
     Check(CheckOptions),
+    /// Find the small changes of a history that make its check much harder
+    #[command(after_help = cliffs::AFTER_HELP)]
+    Cliffs(VariationOptions),
+    /// Measure what each search of the checker is worth, by switching it off
+    #[command(after_help = searches::AFTER_HELP)]
+    Searches(SearchOptions),
     /// Measure `labrys check` on files of each format, beside a bare parser
     #[command(after_help = files::AFTER_HELP)]
     Files(FileOptions),
@@ -55,21 +63,25 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
         write(bench, &report.table)?;
         anyhow::Ok(u8::from(report.is_wrong))
     };
+    let conclude_printed = |bench: &str, report: Report| {
+        // The table has been printed row by row.
+        print_result("", arguments.json.then_some(&report.results))?;
+        write(bench, &format!("```text\n{}```\n", report.table))?;
+        anyhow::Ok(u8::from(report.is_wrong))
+    };
     match &arguments.bench {
         Bench::Check(options) => {
             let Some(report) = labrys_bench::run(options, arguments.json)? else { return Ok(0) };
-            // The table has been printed row by row.
-            print_result("", arguments.json.then_some(&report.results))?;
             // Each selection of rows has its own section in the file.
             let only = options
                 .only
                 .iter()
                 .map(|filter| format!(" --only {}", labrys_sanitize::shell::word(filter)));
-            write(
-                &format!("check{}", only.collect::<String>()),
-                &format!("```text\n{}```\n", report.table),
-            )?;
-            Ok(u8::from(report.is_wrong))
+            conclude_printed(&format!("check{}", only.collect::<String>()), report)
+        }
+        Bench::Cliffs(options) => conclude_printed("cliffs", cliffs::run(options, arguments.json)?),
+        Bench::Searches(options) => {
+            conclude_printed("searches", searches::run(options, arguments.json)?)
         }
         Bench::Files(options) => conclude("files", files::run(options)?),
         Bench::Store(options) => in_namespaces(|inside| {

@@ -12,6 +12,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use labrys_checker::linearizable::Algorithm;
 use labrys_checker::verdict::Validity;
 use labrys_sanitize::shell;
 use labrys_seed::Seed;
@@ -22,7 +23,7 @@ use tempfile::TempDir;
 use crate::jobs::{self, Ended};
 use crate::measure::WRONG_VERDICT;
 use crate::options::CheckOptions;
-use crate::row_process::{Job, Ran, cpu_used};
+use crate::row_process::{Job, Ran, Without, cpu_used};
 use crate::table::Table;
 pub(crate) use histories::{Kind, Row, rows};
 use models::{Line, Parse};
@@ -47,6 +48,24 @@ pub(crate) enum Cell {
     Missing(String),
 }
 
+impl Cell {
+    /// Returns the time, if there is a verdict.
+    pub fn cpu_seconds(&self) -> Option<f64> {
+        match self {
+            Cell::Decided { cpu_seconds, .. } => Some(*cpu_seconds),
+            Cell::OverLimit | Cell::Missing(_) => None,
+        }
+    }
+
+    /// Returns whether the history is valid, if there is a verdict.
+    pub fn is_valid(&self) -> Option<bool> {
+        match self {
+            Cell::Decided { validity, .. } => Some(*validity == Validity::Valid),
+            Cell::OverLimit | Cell::Missing(_) => None,
+        }
+    }
+}
+
 #[derive(Debug, Serialize)]
 pub(crate) struct Measurement {
     row: Row,
@@ -63,10 +82,7 @@ impl Measurement {
     }
 
     pub fn is_wrong(&self) -> bool {
-        let wrong = if self.row.is_valid { Validity::Invalid } else { Validity::Valid };
-        self.cells()
-            .iter()
-            .any(|cell| matches!(cell, Cell::Decided { validity, .. } if *validity == wrong))
+        self.cells().iter().any(|cell| cell.is_valid() == Some(!self.row.is_valid))
     }
 
     fn print(&self, table: &mut Table, limit_seconds: u64) {
@@ -170,30 +186,41 @@ impl Session {
         self.directory.path().join("history.jsonl")
     }
 
-    pub fn measure(&self, row: Row) -> anyhow::Result<Measurement> {
-        let file = self.file();
+    /// Writes the history of `row` to [`Session::file`].
+    pub fn write(&self, row: Row) -> anyhow::Result<()> {
         let history = row.history(self.seed);
         let lines: Vec<String> =
             history.iter().map(serde_json::to_string).collect::<Result<_, _>>()?;
-        std::fs::write(&file, lines.join("\n") + "\n").context("writing a history")?;
-        let in_go = |program: &Option<PathBuf>| match program {
-            Some(program) => self.run_go(&format!(
-                "{} {} {}",
-                shell::path(program),
-                row.kind.model(),
-                shell::path(&file)
-            )),
-            None => Ok(Cell::Missing("–".to_owned())),
-        };
-        let python = shell::path(Path::new(MODELS).join(row.kind.model()).with_extension("py"));
-        let in_rust =
-            Job::CheckOwn { kind: row.kind, file: file.clone(), limit_seconds: self.limit_seconds };
+        std::fs::write(self.file(), lines.join("\n") + "\n").context("writing a history")
+    }
+
+    /// Checks the file with the model in Rust.
+    pub fn in_rust(&self, kind: Kind, without: Without) -> anyhow::Result<Cell> {
+        let limit_seconds = self.limit_seconds;
+        let job = Job::CheckOwn { kind, file: self.file(), limit_seconds, without };
+        jobs::execute(&job, self.wall_clock_limit())?.or_else(without_result)
+    }
+
+    /// Checks the file with the model in Go.
+    pub fn in_go(&self, kind: Kind) -> anyhow::Result<Cell> {
+        self.run_go(self.go.as_deref(), kind)
+    }
+
+    /// Checks the file with the model in Python.
+    pub fn in_python(&self, kind: Kind) -> anyhow::Result<Cell> {
+        let model = shell::path(Path::new(MODELS).join(kind.model()).with_extension("py"));
+        self.run(&format!("labrys check {} --model {model}", shell::path(self.file())))
+    }
+
+    pub fn measure(&self, row: Row) -> anyhow::Result<Measurement> {
+        let file = self.file();
+        self.write(row)?;
         Ok(Measurement {
             row,
-            porcupine: in_go(&self.porcupine)?,
-            rust: jobs::execute(&in_rust, self.wall_clock_limit())?.or_else(without_result)?,
-            go: in_go(&self.go)?,
-            python: self.run(&format!("labrys check {} --model {python}", shell::path(&file)))?,
+            porcupine: self.run_go(self.porcupine.as_deref(), row.kind)?,
+            rust: self.in_rust(row.kind, Without::NONE)?,
+            go: self.in_go(row.kind)?,
+            python: self.in_python(row.kind)?,
             built_in: match row.kind.initial_value() {
                 Some(initial) => {
                     self.run(&format!("labrys check {} --initial '{initial}'", shell::path(&file)))?
@@ -204,7 +231,10 @@ impl Session {
     }
 
     /// Runs a program that prints the time of its check, without that for reading the file.
-    fn run_go(&self, command: &str) -> anyhow::Result<Cell> {
+    fn run_go(&self, program: Option<&Path>, kind: Kind) -> anyhow::Result<Cell> {
+        let Some(program) = program else { return Ok(Cell::Missing("–".to_owned())) };
+        let file = shell::path(self.file());
+        let command = format!("{} {} {file}", shell::path(program), kind.model());
         let output = self.directory.path().join("seconds");
         let mut cell = self.run(&format!("{command} > {}", shell::path(&output)))?;
         if let Cell::Decided { cpu_seconds, .. } = &mut cell {
@@ -256,7 +286,12 @@ fn without_result(ended: Ended) -> anyhow::Result<Cell> {
 
 /// Checks the history in `file` with the Rust model. The kernel ends this process at the limit on
 /// its CPU time.
-pub(crate) fn check_in_rust(kind: Kind, file: &Path, limit_seconds: u64) -> anyhow::Result<Cell> {
+pub(crate) fn check_in_rust(
+    kind: Kind,
+    file: &Path,
+    limit_seconds: u64,
+    algorithm: Algorithm,
+) -> anyhow::Result<Cell> {
     let lines: Vec<Line> = std::fs::read_to_string(file)?
         .lines()
         .map(serde_json::from_str)
@@ -264,16 +299,18 @@ pub(crate) fn check_in_rust(kind: Kind, file: &Path, limit_seconds: u64) -> anyh
     setrlimit(Resource::RLIMIT_CORE, 0, 0)?;
     setrlimit(Resource::RLIMIT_CPU, limit_seconds, limit_seconds + 1)?;
     match kind {
-        Kind::Register | Kind::Cas => check(&models::Register, &lines),
-        Kind::Kv => check(&models::Kv, &lines),
-        Kind::Bank => check(&models::Bank, &lines),
+        Kind::Register | Kind::Cas => check(&models::Register, &lines, algorithm),
+        Kind::Kv => check(&models::Kv, &lines, algorithm),
+        Kind::Bank => check(&models::Bank, &lines, algorithm),
+        Kind::Stock => check(&models::Stock, &lines, algorithm),
+        Kind::Versioned => check(&models::Versioned, &lines, algorithm),
     }
 }
 
-fn check<M: Parse>(model: &M, lines: &[Line]) -> anyhow::Result<Cell> {
+fn check<M: Parse>(model: &M, lines: &[Line], algorithm: Algorithm) -> anyhow::Result<Cell> {
     let history = M::history(lines).context("a line has the wrong shape")?;
     let before = cpu_used()?;
-    let verdict = labrys_linearizability::check(model, &history);
+    let verdict = labrys_linearizability::Checker::new(model).algorithm(algorithm).check(&history);
     let cpu_seconds = cpu_used()?.saturating_sub(before).as_secs_f64();
     let validity = match verdict.validity() {
         labrys_linearizability::Validity::Valid => Validity::Valid,

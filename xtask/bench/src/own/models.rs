@@ -48,6 +48,8 @@ pub struct Register;
 pub enum RegisterOp {
     Read(Option<i64>),
     Write(i64),
+    /// A write that returns the old value.
+    Swap(i64, Option<i64>),
     Cas(i64, i64, Option<bool>),
 }
 
@@ -63,6 +65,7 @@ impl Model for Register {
         match *op {
             RegisterOp::Read(seen) => seen.is_none_or(|seen| seen == state).then_some(state),
             RegisterOp::Write(value) => Some(value),
+            RegisterOp::Swap(value, old) => old.is_none_or(|old| old == state).then_some(value),
             RegisterOp::Cas(expected, new, succeeded) => {
                 let next = if state == expected { new } else { state };
                 succeeded.is_none_or(|succeeded| succeeded == (state == expected)).then_some(next)
@@ -78,6 +81,7 @@ impl Parse for Register {
                 RegisterOp::Read((line.status == "ok").then(|| line.result.as_i64().unwrap_or(0)))
             }
             "write" => RegisterOp::Write(line.value.as_i64()?),
+            "swap" => RegisterOp::Swap(line.value.as_i64()?, line.result.as_i64()),
             _ => RegisterOp::Cas(
                 line.value[0].as_i64()?,
                 line.value[1].as_i64()?,
@@ -94,7 +98,8 @@ pub struct Kv;
 pub enum KvOp {
     Get(Option<String>),
     Put(String),
-    Append(String),
+    /// It may return the new string.
+    Append(String, Option<String>),
 }
 
 impl Model for Kv {
@@ -111,7 +116,10 @@ impl Model for Kv {
                 seen.as_ref().is_none_or(|seen| seen == state).then(|| state.clone())
             }
             KvOp::Put(value) => Some(value.clone()),
-            KvOp::Append(value) => Some(format!("{state}{value}")),
+            KvOp::Append(value, returned) => {
+                let next = format!("{state}{value}");
+                returned.as_ref().is_none_or(|returned| *returned == next).then_some(next)
+            }
         }
     }
 
@@ -126,7 +134,7 @@ impl Parse for Kv {
         let op = match line.f.as_str() {
             "get" => KvOp::Get(text(&line.result)),
             "put" => KvOp::Put(text(&line.value)?),
-            _ => KvOp::Append(text(&line.value)?),
+            _ => KvOp::Append(text(&line.value)?, text(&line.result)),
         };
         Some((line.key.clone()?, op))
     }
@@ -138,7 +146,13 @@ pub struct Bank;
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub enum BankOp {
     Read(Option<[i64; 5]>),
-    Transfer { from: usize, to: usize, amount: i64 },
+    /// It may return what is `left` in the first account.
+    Transfer {
+        from: usize,
+        to: usize,
+        amount: i64,
+        left: Option<i64>,
+    },
 }
 
 impl Model for Bank {
@@ -153,10 +167,10 @@ impl Model for Bank {
         let mut balances = *state;
         match *op {
             BankOp::Read(seen) => seen.is_none_or(|seen| seen == balances).then_some(balances),
-            BankOp::Transfer { from, to, amount } => {
+            BankOp::Transfer { from, to, amount, left } => {
                 balances[from] -= amount;
                 balances[to] += amount;
-                Some(balances)
+                left.is_none_or(|left| left == balances[from]).then_some(balances)
             }
         }
     }
@@ -172,6 +186,91 @@ impl Parse for Bank {
             from: account("from")?,
             to: account("to")?,
             amount: line.value["amount"].as_i64()?,
+            left: line.result.as_i64(),
         })
+    }
+}
+
+/// A number of items, initially 0.
+pub struct Stock;
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub enum StockOp {
+    Count(Option<i64>),
+    /// It returns whether there were enough.
+    Reserve(i64, Option<bool>),
+    /// It may return the new number.
+    Restock(i64, Option<i64>),
+}
+
+impl Model for Stock {
+    type State = i64;
+    type Op = StockOp;
+
+    fn init(&self) -> i64 {
+        0
+    }
+
+    fn step(&self, &stock: &i64, op: &StockOp) -> Option<i64> {
+        match *op {
+            StockOp::Count(seen) => seen.is_none_or(|seen| seen == stock).then_some(stock),
+            StockOp::Reserve(amount, succeeded) => {
+                let next = if stock >= amount { stock - amount } else { stock };
+                succeeded.is_none_or(|succeeded| succeeded == (stock >= amount)).then_some(next)
+            }
+            StockOp::Restock(amount, total) => {
+                total.is_none_or(|total| total == stock + amount).then_some(stock + amount)
+            }
+        }
+    }
+}
+
+impl Parse for Stock {
+    fn op(line: &Line) -> Option<StockOp> {
+        Some(match line.f.as_str() {
+            "count" => StockOp::Count(line.result.as_i64()),
+            "reserve" => StockOp::Reserve(line.value.as_i64()?, line.result.as_bool()),
+            _ => StockOp::Restock(line.value.as_i64()?, line.result.as_i64()),
+        })
+    }
+}
+
+/// A version and a value, initially both 0.
+pub struct Versioned;
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub enum VersionedOp {
+    Get(Option<[i64; 2]>),
+    /// It has the expected version and the new value, and returns whether that version is current.
+    Put([i64; 2], Option<bool>),
+}
+
+impl Model for Versioned {
+    type State = [i64; 2];
+    type Op = VersionedOp;
+
+    fn init(&self) -> [i64; 2] {
+        [0, 0]
+    }
+
+    fn step(&self, &state: &[i64; 2], op: &VersionedOp) -> Option<[i64; 2]> {
+        match *op {
+            VersionedOp::Get(seen) => seen.is_none_or(|seen| seen == state).then_some(state),
+            VersionedOp::Put([version, value], succeeded) => {
+                let is_current = version == state[0];
+                let next = if is_current { [version + 1, value] } else { state };
+                succeeded.is_none_or(|succeeded| succeeded == is_current).then_some(next)
+            }
+        }
+    }
+}
+
+impl Parse for Versioned {
+    fn op(line: &Line) -> Option<VersionedOp> {
+        if line.f == "get" {
+            return serde_json::from_value(line.result.clone()).ok().map(VersionedOp::Get);
+        }
+        let arguments = serde_json::from_value(line.value.clone()).ok()?;
+        Some(VersionedOp::Put(arguments, line.result.as_bool()))
     }
 }
