@@ -96,3 +96,19 @@ func TestWithoutTheProgramUnknownRecommendsIt(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestTheGreedySearchDoesNotTryAllSubsetsOfTheReads(t *testing.T) {
+	model := journal.ToModel().withDefaults()
+	// The append that returns first must come second.
+	history := []Operation{{Input: "b", Call: 0, Return: 10}, {Input: "a", Call: 1, Return: 11}, {Output: "ab", Call: 20, Return: 21}}
+	for i := 0; i < 40; i++ {
+		history = append(history, Operation{Output: "", Call: 2, Return: int64(12 + i)})
+	}
+	for last, expected := range map[string]CheckResult{"ab": Ok, "never": Illegal} {
+		history[2].Output = last
+		greedy := newPlain(&model, taskOf(t, journal.ToModel(), history).parts[0], 0, greedyThrift)
+		if found := greedy.run(context.Background(), 1000); found != expected {
+			t.Errorf("%s: %s", last, found)
+		}
+	}
+}

@@ -7,13 +7,16 @@ import (
 	"sort"
 )
 
-// plain searches for a linearization of one partition, as checker/search/src/plain.rs does.
+// plain searches for a linearization of one partition, as checker/search/src/wgl.rs does.
 //
 // This is the depth-first search of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993) with Lowe's cache ("Testing for
 // Linearizability", 2017). The level is the number of returns before the first one whose operation is not linearized.
 //
 // That search applies an operation that timed out as early as it can, which is hopeless if many never took effect. A thrifty search
 // tries those last, and only a few at a time. It can find an order, but its failure proves nothing.
+//
+// The most thrifty search is also greedy. It takes an operation that leaves the state unchanged for a read, which needs no other
+// place, and otherwise begins with the operation that returns first. So it does not try all subsets of the reads in flight.
 type plain struct {
 	model *Model
 	// For a thrifty search, the number of timeouts that it may apply among any thriftyWindow operations; otherwise 0.
@@ -57,9 +60,21 @@ type frame struct {
 	state       any
 	// The other states that the operation can lead to, which are still to be tried.
 	members []any
-	// Whether a thrifty search has tried all other operations, and is now trying the timeouts.
-	isAtTimeouts bool
+	stage   stage
 }
+
+// stage says which operations a search is trying in a configuration. It goes through them in this order.
+type stage uint8
+
+const (
+	atReads  stage = iota // A greedy search looks for a read. If it finds one, it tries nothing else.
+	atDue                 // A greedy search tries the operation that returns first.
+	atOthers              // All operations, except the timeouts of a thrifty search.
+	atTimeouts
+)
+
+// greedyThrift is the thrift of the greedy search.
+const greedyThrift = 1
 
 // newPlain returns a search that has taken no step. It watches at least its first `watched` states for changes in place.
 func newPlain(model *Model, part []*entry, watched, thrift int) *plain {
@@ -100,7 +115,8 @@ func newPlain(model *Model, part []*entry, watched, thrift int) *plain {
 	search := &plain{model: model, thrift: thrift, links: links, returns: returns, stack: make([]frame, 0, len(ops)), key: make([]uint64, 1+(slots+63)/64)}
 	search.memo = newMemo(model, len(search.key), len(links), watched)
 	initial, _ := search.memo.insert(search.key, model.Init())
-	search.at, search.furthest = frame{link: links[head].next, state: initial}, frame{link: head, state: initial}
+	search.at, search.furthest = frame{state: initial}, frame{link: head, state: initial}
+	search.begin()
 	return search
 }
 
@@ -115,27 +131,46 @@ func (search *plain) run(ctx context.Context, moves int) CheckResult {
 			next := at.members[0]
 			at.members = at.members[1:]
 			search.take(next)
-		case link.arrival > at.level && !at.isAtTimeouts && search.mayApplyTimeout():
-			at.link, at.isAtTimeouts = search.links[head].next, true
+		case link.arrival > at.level && at.stage == atReads:
+			at.link, at.stage = search.returns[at.level], atDue
+		case link.arrival > at.level && at.stage == atOthers && search.mayApplyTimeout():
+			at.link, at.stage = search.links[head].next, atTimeouts
 		case link.arrival > at.level && len(search.stack) == 0:
 			return Illegal
 		case link.arrival > at.level:
 			search.undo()
-		case !search.links[link.twin].isLinearized || search.isPostponed(at.link) != at.isAtTimeouts:
-			at.link = link.next
+		case !search.links[link.twin].isLinearized || search.isPostponed(at.link) != (at.stage == atTimeouts):
+			search.moveOn()
 		default:
 			isPossible, next := search.model.StepContext(ctx, at.state, link.op.Input, link.op.Output)
 			if hasEnded(done) {
 				return Unknown
 			}
-			if !isPossible {
-				at.link = link.next
+			if !isPossible || at.stage == atReads && !search.memo.equal(at.state, next) {
+				search.moveOn()
 			} else if at.members = search.model.members(next); at.members == nil {
 				search.take(next)
 			}
 		}
 	}
 	return Unknown
+}
+
+// begin chooses the first operation to try in a new configuration.
+func (search *plain) begin() {
+	search.at.link, search.at.stage = search.links[head].next, atOthers
+	if search.thrift == greedyThrift {
+		search.at.stage = atReads
+	}
+}
+
+// moveOn chooses the next operation to try.
+func (search *plain) moveOn() {
+	if at := &search.at; at.stage == atDue {
+		at.link, at.stage = search.links[head].next, atOthers
+	} else {
+		at.link = search.links[at.link].next
+	}
 }
 
 // isPostponed returns whether an operation is a timeout, and some other operation is still due before the timeouts.
@@ -146,7 +181,7 @@ func (search *plain) isPostponed(link int32) bool {
 func (search *plain) mayApplyTimeout() bool {
 	left := search.thrift
 	for i := len(search.stack) - 1; left > 0 && i >= 0 && i >= len(search.stack)-thriftyWindow; i-- {
-		if search.stack[i].isAtTimeouts {
+		if search.stack[i].stage == atTimeouts {
 			left--
 		}
 	}
@@ -162,7 +197,7 @@ func (search *plain) take(state any) {
 	for ; int(at.level) < len(search.returns) && links[search.returns[at.level]].isLinearized; at.level++ {
 		search.flip(search.returns[at.level])
 	}
-	search.key[0], at.members, at.isAtTimeouts = uint64(at.level), nil, false
+	search.key[0], at.members = uint64(at.level), nil
 	var isNew bool
 	if at.state, isNew = search.memo.insert(search.key, state); !isNew {
 		search.undo()
@@ -171,7 +206,7 @@ func (search *plain) take(state any) {
 	if at.level > search.furthest.level {
 		search.furthest = *at
 	}
-	at.link = links[head].next
+	search.begin()
 }
 
 // undo takes back the last step, and moves on to its next possible state, or else to the operation after it.
@@ -184,8 +219,12 @@ func (search *plain) undo() {
 		search.flip(passed)
 	}
 	search.flip(before.link)
-	if search.at = before; len(before.members) == 0 {
-		search.at.link = link.next
+	switch search.at = before; {
+	case len(before.members) > 0:
+	case before.stage == atReads:
+		search.at.link, search.at.stage = head, atTimeouts
+	default:
+		search.moveOn()
 	}
 }
 

@@ -24,6 +24,8 @@ const (
 	watchedStates = 256
 	// The plain search has this many turns for each of the thrifty one, unless that has got further.
 	turnsPerThrifty = 4
+	// The plain search gets help if it needs more moves for each operation. The greedy search needs about as many with ten clients.
+	easyMoves = 32
 )
 
 // race is what the plain searches of one check share.
@@ -182,9 +184,11 @@ func (race *race) finish(ctx context.Context, part []*entry, current **plain) Ch
 		return newPlain(&race.model, part, 2+watchedStates/len(race.task.parts), thrift)
 	}
 	complete, thrifty := start(0), (*plain)(nil)
+	hasHelp := false
 	for turn := 1; !hasEnded(ctx.Done()); turn++ {
-		if turn == turnsPerThrifty+4*len(part)/movesPerTurn && hasTimeouts(part) {
-			thrifty = start(1)
+		isSlow := (turn-turnsPerThrifty)*movesPerTurn > easyMoves*int(complete.furthest.level)
+		if !hasHelp && (isSlow || turn == turnsPerThrifty+4*len(part)/movesPerTurn && hasTimeouts(part)) {
+			thrifty, hasHelp = start(greedyThrift), true
 		}
 		*current = complete
 		if thrifty != nil && (turn%turnsPerThrifty == 0 || turn%2 == 0 && thrifty.furthest.level > complete.furthest.level) {
@@ -192,7 +196,7 @@ func (race *race) finish(ctx context.Context, part []*entry, current **plain) Ch
 		}
 		result := race.turn(ctx, *current)
 		if result == Illegal && *current == thrifty {
-			if thrifty = nil; (*current).thrift < thriftyWindow {
+			if thrifty = nil; (*current).thrift < thriftyWindow && hasTimeouts(part) {
 				thrifty = start((*current).thrift + 1)
 			}
 		} else if result != Unknown {
