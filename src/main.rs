@@ -19,7 +19,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::anyhow;
-use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, Args as _, CommandFactory, FromArgMatches, Parser, Subcommand};
 use labrys_import::allocator::Allocator;
 
 use crate::exit::{Failure, Outcome};
@@ -83,15 +83,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    // Laying out the help of the other commands takes as long as checking a short history.
-    let is_check = std::env::args_os().nth(1).is_some_and(|word| word == "check");
-    let parser = if is_check { Cli::command() } else { command() };
-    #[cfg(target_os = "linux")]
-    let parser = if !is_check && std::env::args_os().any(|word| word == "--help") {
-        commands::help::condense(parser)
-    } else {
-        parser
-    };
+    let parser = parser();
     let parsed = parser.try_get_matches().and_then(|matches| {
         if has_json(&matches) {
             output::keep_for_json();
@@ -141,6 +133,24 @@ fn has_json(matches: &ArgMatches) -> bool {
         // Some commands do not have the option.
         None => matches!(matches.try_get_one::<bool>("json"), Ok(Some(true))),
     }
+}
+
+/// Returns a parser that suffices for the arguments of this process.
+fn parser() -> clap::Command {
+    let has = |option: &str| std::env::args_os().any(|word| word == option);
+    if std::env::args_os().nth(1).is_some_and(|word| word == "check") {
+        if has("-h") || has("--help") {
+            return Cli::command();
+        }
+        // Building the other commands takes longer than checking a short history.
+        let check = commands::check::Arguments::augment_args(clap::Command::new("check"));
+        return clap::Command::new("labrys").subcommand(check);
+    }
+    #[cfg(target_os = "linux")]
+    if has("--help") {
+        return commands::help::condense(command());
+    }
+    command()
 }
 
 fn command() -> clap::Command {
