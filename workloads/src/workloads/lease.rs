@@ -47,10 +47,11 @@ pub const NAME: &str = "lease";
 pub const LEASE_UNKNOWN: &str = "lease-unknown";
 
 const MILLISECOND_NS: u64 = 1_000_000;
-/// Minimum TTL, as a multiple of the time that a failover takes. TTLs range from one to three times
-/// this minimum. That is long enough to renew a lease through a new leader, but short enough that a
-/// fault on the old leader can last longer than the TTL.
+/// Minimum TTL, as a multiple of the time that a failover takes. That is long enough to renew a
+/// lease through a new leader, but short enough that a fault on the old leader can outlast it.
 const MIN_TTL_FAILOVERS: u64 = 3;
+/// The longest TTL, as a multiple of the shortest.
+const TTL_SPREAD: u64 = 3;
 /// Bounds on the minimum TTL. With longer TTLs, few leases would expire during a run.
 const MIN_TTL_MS: (u64, u64) = (100, 1_000);
 /// Maximum time for which a lease is renewed.
@@ -106,15 +107,23 @@ pub fn granted(lease: u64, ttl_ms: u64) -> Value {
     Value::vector(vec![number(lease), number(ttl_ms)])
 }
 
+fn min_ttl_ms(failover_ms: u64) -> u64 {
+    failover_ms.saturating_mul(MIN_TTL_FAILOVERS).clamp(MIN_TTL_MS.0, MIN_TTL_MS.1)
+}
+
+/// Returns the longest TTL that the workload asks of a system with this failover time.
+pub fn max_ttl_ms(failover_ms: u64) -> u64 {
+    TTL_SPREAD * min_ttl_ms(failover_ms)
+}
+
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
-    let min_ttl_ms = options.failover_ms.saturating_mul(MIN_TTL_FAILOVERS);
-    let min_ttl_ms = min_ttl_ms.clamp(MIN_TTL_MS.0, MIN_TTL_MS.1);
+    let min_ttl_ms = min_ttl_ms(options.failover_ms);
     let used = Arc::default();
     let lifecycles = options.on_keys(NAME, &used, move |_, seed, round| {
         Lifecycle::new(seed, min_ttl_ms, round).boxed()
     });
     let expiries = concurrent_keys(1, options.used_keys(&used), move |_| await_expiry(min_ttl_ms));
-    let expiries = expiries.time_limit(Duration::from_millis(3 * min_ttl_ms + WATCHED_MS));
+    let expiries = expiries.time_limit(Duration::from_millis(TTL_SPREAD * min_ttl_ms + WATCHED_MS));
     options.workload(
         lifecycles,
         phases(vec![expiries.boxed(), options.final_reads(&used, |_| read())]).boxed(),
@@ -182,7 +191,7 @@ struct Lifecycle {
 impl Lifecycle {
     fn new(seed: Seed, min_ttl_ms: u64, round: Round) -> Lifecycle {
         let mut rng = seed.rng();
-        let ttl_ms = rng.random_range(min_ttl_ms..=3 * min_ttl_ms);
+        let ttl_ms = rng.random_range(min_ttl_ms..=TTL_SPREAD * min_ttl_ms);
         let renewal_ms =
             if rng.random_range(0..4) == 0 { 0 } else { rng.random_range(1..=MAX_RENEWAL_MS) };
         let is_revoked = rng.random_range(0..4) == 0;

@@ -22,7 +22,7 @@ use labrys_catalog::description::{Choice, ClientKind, Description};
 use labrys_checker::is_path;
 use labrys_config::{
     ClockMechanism, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestOptions,
-    is_valid_consistency, merge_options, name_of, tolerated_families,
+    is_valid_consistency, merge_options, milliseconds, name_of, tolerated_families,
 };
 use labrys_faults::plan::{FaultKind, HANDOVERS, MINIMUM_INTERVAL_MS, TRIAL, Window};
 use labrys_faults::types::{DiskKind, Family};
@@ -34,6 +34,7 @@ use rand::RngExt as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
 pub use self::style::Style;
+use self::tables::LeaseFaults;
 
 /// Command-line names of the options that the swarm sets, and of those whose defaults depend on
 /// them.
@@ -185,15 +186,6 @@ impl<'a> Swarm<'a> {
             .inbound_cut
             .or_else(|| if is_planned { self.inbound_cut(nodes, &excluded) } else { None });
         let failover_time = self.failover_time(&option);
-        let rates = if self.has_own_service_workload() {
-            tables::SERVICE_RATES
-        } else if self.has_handovers {
-            &[(1, tables::SLOW_RATE)]
-        } else if self.given.capabilities().has_virtual_time {
-            tables::RATES_SIMULATED
-        } else {
-            tables::RATES
-        };
         let time_limit = self.time_limit(failover_time);
         let draw = |swarm: &Swarm<'_>| {
             swarm.nemesis(
@@ -223,7 +215,7 @@ impl<'a> Swarm<'a> {
             unique_values: Some(
                 self.has_one_fault_at_a_time() || self.pick("unique-values", tables::UNIQUE_VALUES),
             ),
-            rate: Some(self.pick("rate", rates)),
+            rate: Some(self.rate()),
             operation_timeout: Some(self.operation_timeout(failover_time)),
             nemesis,
             unavailable,
@@ -235,6 +227,20 @@ impl<'a> Swarm<'a> {
             option: Some(option),
             ..TestOptions::default()
         }
+    }
+
+    /// Picks the operations per second.
+    fn rate(&self) -> f64 {
+        let rates = if self.has_own_service_workload() {
+            tables::SERVICE_RATES
+        } else if self.has_handovers {
+            &[(1, tables::SLOW_RATE)]
+        } else if self.given.capabilities().has_virtual_time {
+            tables::RATES_SIMULATED
+        } else {
+            tables::RATES
+        };
+        self.pick("rate", rates)
     }
 
     /// Returns the fault kinds that `draw` picks on a machine that supports every family, and the
@@ -525,12 +531,8 @@ impl<'a> Swarm<'a> {
             let interval_ms = (time_limit / 2).as_millis().max(MINIMUM_INTERVAL_MS.into());
             let trials = self.trials(tables::TRIALS_AFTER_LONG_PARTITION, &is_possible);
             [format!("partition:one={interval_ms}ms")].into_iter().chain(trials).collect()
-        } else if has_leases
-            && self.given.require_effect.is_none()
-            && self.pick("kinds for leases", tables::ONLY_KINDS_FOR_LEASES)
-            && tables::KINDS_FOR_LEASES.iter().all(|name| is_possible(name))
-        {
-            tables::KINDS_FOR_LEASES.iter().map(|name| (*name).to_owned()).collect()
+        } else if has_leases && let Some(kinds) = self.kinds_for_leases(&is_possible) {
+            kinds
         } else {
             let random = self.random_kinds(is_possible).into_iter();
             let restarts =
@@ -566,6 +568,26 @@ impl<'a> Swarm<'a> {
             self.add_message_kinds(&mut kinds);
         }
         if kinds.is_empty() { vec!["none".to_owned()] } else { kinds }
+    }
+
+    /// Returns the kinds of a `lease` run, unless it has random ones.
+    fn kinds_for_leases(&self, is_possible: &impl Fn(&str) -> bool) -> Option<Vec<String>> {
+        if self.given.require_effect.is_some()
+            || !tables::KINDS_FOR_LEASES.iter().all(|name| is_possible(name))
+        {
+            return None;
+        }
+        match self.pick("kinds for leases", tables::LEASE_FAULTS) {
+            LeaseFaults::LongPauses if !self.has_interval() => {
+                let failover_ms = milliseconds(self.failover_time(&self.system_options().0));
+                let interval_ms = lease::max_ttl_ms(failover_ms).saturating_add(failover_ms);
+                Some(vec![format!("{}={interval_ms}ms", tables::PAUSE_FOR_LEASES)])
+            }
+            LeaseFaults::LongPauses | LeaseFaults::OfLeader => {
+                Some(tables::KINDS_FOR_LEASES.iter().map(|name| (*name).to_owned()).collect())
+            }
+            LeaseFaults::Random => None,
+        }
     }
 
     /// Returns the user's own faults and commands that belong in default runs, as far as this

@@ -89,12 +89,13 @@ impl Swarm<'_> {
         !self.has_handovers && self.turn.is_multiple_of(2) && self.may_hand_over()
     }
 
-    /// Lowers the load that the description has set for its runs of overlapping faults.
+    /// Lowers the load that the description has set for overlapping faults on real nodes.
     pub(super) fn with_light_load(&self, mut options: TestOptions) -> TestOptions {
         let described = &self.description.defaults;
-        if self.has_handovers && options.rate == described.rate {
-            options.rate = options.rate.filter(|rate| *rate > 0.0 && *rate < tables::SLOW_RATE);
-            options.rate.get_or_insert(tables::SLOW_RATE);
+        let is_light = self.has_handovers || self.given.capabilities().has_virtual_time;
+        if is_light && options.rate == described.rate {
+            let drawn = self.rate();
+            options.rate = options.rate.filter(|rate| *rate > 0.0 && *rate < drawn).or(Some(drawn));
         }
         if self.has_one_fault_at_a_time() && options.concurrency == described.concurrency {
             let nodes = options.nodes.expect("it has been drawn");

@@ -122,13 +122,28 @@ pub const INBOUND_CUTS: &[(u32, InboundCut)] =
 /// time limit each needs. One takes about five.
 pub const LASTING_FAULTS: (usize, f64) = (2, 15.0);
 
-/// Fault kinds for most `lease` runs. They leave a leader with a stale view of the leases while
-/// clients renew them elsewhere. With more kinds, the simulator less often found leases that
-/// expired early.
-pub const KINDS_FOR_LEASES: &[&str] = &["pause:leader", "partition:leader"];
+/// The faults of a `lease` run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeaseFaults {
+    /// Only [`PAUSE_FOR_LEASES`], each time for longer than any lease.
+    LongPauses,
+    /// Only [`KINDS_FOR_LEASES`].
+    OfLeader,
+    /// Those of any other run.
+    Random,
+}
 
-/// Whether a `lease` run uses only [`KINDS_FOR_LEASES`].
-pub const ONLY_KINDS_FOR_LEASES: &[(u32, bool)] = &[(3, true), (1, false)];
+/// Most `lease` runs have few kinds of faults. They leave a leader with a stale view of the leases
+/// while clients renew them elsewhere. With more kinds, even with partitions beside long pauses,
+/// the simulator less often found leases that expired early.
+pub const LEASE_FAULTS: &[(u32, LeaseFaults)] =
+    &[(2, LeaseFaults::LongPauses), (1, LeaseFaults::OfLeader), (1, LeaseFaults::Random)];
+
+/// See [`LeaseFaults::LongPauses`].
+pub const PAUSE_FOR_LEASES: &str = "pause:leader";
+
+/// See [`LeaseFaults::OfLeader`].
+pub const KINDS_FOR_LEASES: &[&str] = &[PAUSE_FOR_LEASES, "partition:leader"];
 
 /// Clock faults for every run of `lease` or `lock` under libfaketime. They expose a TTL that is
 /// measured by the wall clock.
