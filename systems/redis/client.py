@@ -33,7 +33,7 @@ def connect(timeout):
         primary.ping()
         return primary
     own = redis.Redis(drivers.own.host, drivers.own.port, **LOGIN, **settings)
-    replication = own.info("replication")
+    replication = {} if drivers.settings.get("reads") == "own" else own.info("replication")
     if replication.get("role") != "slave":
         return own
     return redis.Redis(replication["master_host"], replication["master_port"], **LOGIN, **settings)

@@ -20,6 +20,8 @@ pub struct Driver {
     pub workloads: &'static [&'static str],
     /// The isolation level of its transactions, unless it can request others.
     pub(crate) consistency: Option<&'static str>,
+    /// Whether a run keeps its first keys, because a fault could break the creation of another.
+    pub(crate) keeps_its_keys: bool,
     /// Its settings, each with the values that it allows. None means any.
     settings: &'static [(&'static str, &'static [&'static str])],
     /// Whether a client in Rust has the same name. That one serves the registers, at less cost.
@@ -33,6 +35,7 @@ const PLAIN: Driver = Driver {
     package: None,
     workloads: &[],
     consistency: None,
+    keeps_its_keys: false,
     settings: &[],
     has_native_twin: false,
 };
@@ -45,6 +48,9 @@ pub const DRIVERS: &[Driver] = &[
         home: "rabbitmq",
         package: Some("pika==1.5.2"),
         workloads: &["queue"],
+        // RabbitMQ 3 keeps the definition of a queue apart from its log. One that is declared
+        // during a fault may vanish, or never answer.
+        keeps_its_keys: true,
         settings: &[("virtual-host", &[]), ("queue-type", &["quorum", "classic"])],
         ..PLAIN
     },
@@ -124,6 +130,7 @@ pub const DRIVERS: &[Driver] = &[
         settings: &[
             ("sentinel", &[]),
             ("primary-name", &[]),
+            ("reads", &["primary", "own"]),
             ("cluster", &["true", "false"]),
             ("user", &[]),
             ("password", &[]),

@@ -6,8 +6,8 @@
 //! | `write` | `SET` | the argument | never |
 //! | `cas` | a script that compares and sets | the argument | the reply is 0 or nil |
 //!
-//! The commands are configurable. Clients connect to their own node, or to the primary named by a
-//! Sentinel. `classify_error` lists the errors that are `fail`.
+//! The commands are configurable. Clients connect to the primary that their own node or a Sentinel
+//! names. `classify_error` lists the errors that are `fail`.
 
 use async_trait::async_trait;
 use labrys_history::Value;
@@ -38,10 +38,12 @@ pub struct Redis {
     write: Vec<String>,
     /// The command that changes `{key}` from `{expected}` to `{new}`.
     cas: Vec<String>,
-    /// Address of a Sentinel. If unset, clients connect to their own node.
+    /// Address of a Sentinel. If unset, clients ask their own node for the primary.
     sentinel: Option<String>,
     /// The primary's name in the Sentinel configuration.
     primary_name: String,
+    /// Whether the client of a replica goes to the primary, or stays and may read stale values.
+    reads: Reads,
     /// Whether all workloads use redis-py's driver for Redis Cluster.
     #[allow(dead_code, reason = "the choice of the driver has read it")]
     cluster: bool,
@@ -49,6 +51,16 @@ pub struct Redis {
     user: Option<String>,
     /// If set, each connection to a node starts with `AUTH`.
     password: Option<String>,
+    #[serde(skip)]
+    asks_for_primary: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schemars(inline)]
+enum Reads {
+    Primary,
+    Own,
 }
 
 impl Default for Redis {
@@ -60,9 +72,11 @@ impl Default for Redis {
             cas: command(&["EVAL", COMPARE_AND_SET, "1", "{key}", "{expected}", "{new}"]),
             sentinel: None,
             primary_name: "mymaster".to_owned(),
+            reads: Reads::Primary,
             cluster: false,
             user: None,
             password: None,
+            asks_for_primary: false,
         }
     }
 }
@@ -78,22 +92,49 @@ impl Redis {
             _ => Ok(connection),
         }
     }
+
+    /// Returns a connection to the primary if the node of `connection` is a replica, and otherwise
+    /// that one.
+    async fn go_to_primary(&self, mut connection: Connection) -> Result<Connection, String> {
+        let command = ["INFO", "replication"].map(str::to_owned);
+        // A server that does not know the command has no replicas that it could name.
+        let Reply::Text(info) = call(&mut connection, &command).await? else {
+            return Ok(connection);
+        };
+        let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name));
+        let (Some(host), Some(port)) = (field("master_host:"), field("master_port:")) else {
+            return Ok(connection);
+        };
+        self.log_in(BufReader::new(tcp(&format!("{host}:{port}")).await?)).await
+    }
 }
 
 #[async_trait]
 impl RegisterProtocol for Redis {
     type Connection = Connection;
 
+    /// A server that needs commands of its own may not survive an unexpected one.
+    fn note_other_nodes(&mut self) {
+        let usual = Redis::default();
+        let has_usual_commands =
+            self.read == usual.read && self.write == usual.write && self.cas == usual.cas;
+        self.asks_for_primary = has_usual_commands && self.reads == Reads::Primary;
+    }
+
     fn address(&self, own: &str) -> String {
         self.sentinel.clone().unwrap_or_else(|| own.to_owned())
     }
 
-    /// Connects to `address`. If that is the Sentinel's address, asks the Sentinel for the primary
-    /// and connects to the primary instead.
+    /// Connects to `address`. If that is a Sentinel or a replica, connects to the primary that it
+    /// names instead.
     async fn connect(&self, address: &str) -> Result<Connection, String> {
         let mut connection = BufReader::new(tcp(address).await?);
         if self.sentinel.as_deref() != Some(address) {
-            return self.log_in(connection).await;
+            connection = self.log_in(connection).await?;
+            if self.asks_for_primary {
+                connection = self.go_to_primary(connection).await?;
+            }
+            return Ok(connection);
         }
         let command =
             ["SENTINEL", "get-master-addr-by-name", &self.primary_name].map(str::to_owned);
@@ -252,11 +293,17 @@ async fn read_bulk_string(connection: &mut Limited<'_>, length: usize) -> Result
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use labrys_workloads::Op;
+
     use super::*;
     use crate::clients::loopback::{
-        REFUSED, TIMED_OUT, UNKNOWN, UNREADABLE, UNSENT, assert_prefixes, node, outcomes,
-        outcomes_at, replies_and_closes, replies_with, unused_address,
+        REFUSED, TIMED_OUT, UNKNOWN, UNREADABLE, UNSENT, assert_prefixes, endpoints,
+        format_outcome, node, outcomes, outcomes_at, replies_and_closes, replies_with,
+        unused_address,
     };
+    use crate::clients::registers::protocol;
 
     #[tokio::test]
     async fn replies_map_to_the_documented_outcomes() {
@@ -295,6 +342,32 @@ mod tests {
         assert_prefixes(&outcomes::<Redis>("", &[moved]).await, ["ok 1", "ok 1", "ok [1 2]"]);
         let moved = replies_with(format!("-MOVED 3999 {}\r\n", unused_address().await));
         assert_prefixes(&outcomes::<Redis>("", &[moved]).await, UNSENT);
+    }
+
+    #[tokio::test]
+    async fn the_client_of_a_replica_goes_to_the_primary() {
+        let primary = node(vec![replies_with(":2\r\n")]).await;
+        let (host, port) = primary.split_once(':').expect("a port");
+        let info = format!("role:slave\r\nmaster_host:{host}\r\nmaster_port:{port}\r\n");
+        let of_replica = replies_with(format!("${}\r\n{info}\r\n", info.len()));
+        let own_value = replies_with(":1\r\n");
+        for (settings, reactions, expected) in [
+            ("", vec![of_replica, own_value.clone()], "ok 2"),
+            ("", vec![replies_with("$11\r\nrole:master\r\n"), own_value.clone()], "ok 1"),
+            ("", vec![replies_with("-ERR unknown command\r\n"), own_value.clone()], "ok 1"),
+            ("reads = 'own'", vec![own_value.clone()], "ok 1"),
+            ("read = ['FETCH', '{key}']", vec![own_value], "ok 1"),
+        ] {
+            let mut nodes = endpoints(&node(reactions).await);
+            nodes.addresses.push(primary.clone());
+            nodes.variables.push(Variables::default());
+            let table = toml::Value::Table(settings.parse().unwrap());
+            let protocol = protocol::<Redis>(&table, &Variables::default()).unwrap();
+            let mut client = protocol.clients(&nodes).unwrap().open(0, 0).await.unwrap();
+            let read = Op::new("read", Value::Nil).on_key(Value::Int(3));
+            let outcome = format_outcome(&mut *client, &read, Duration::from_secs(60)).await;
+            assert_eq!(outcome, expected, "{settings}");
+        }
     }
 
     #[tokio::test]

@@ -98,6 +98,9 @@ pub trait RegisterProtocol: DeserializeOwned + Send + Sync + 'static {
         true
     }
 
+    /// Tells the protocol that the clients have more than one node.
+    fn note_other_nodes(&mut self) {}
+
     /// Returns the address to connect to, for a client bound to the node at `own`.
     fn address(&self, own: &str) -> String {
         own.to_owned()
@@ -179,8 +182,11 @@ impl<P: RegisterProtocol> Protocol for Configured<P> {
     fn clients(&self, endpoints: &Endpoints) -> Result<Arc<dyn ClientFactory>, ConfigError> {
         let mut nodes = Vec::new();
         for (address, variables) in endpoints.addresses.iter().zip(&endpoints.variables) {
-            let protocol = read::<P>(&self.settings, variables)
+            let mut protocol = read::<P>(&self.settings, variables)
                 .map_err(|problem| invalid("client", problem))?;
+            if endpoints.addresses.len() > 1 {
+                protocol.note_other_nodes();
+            }
             nodes.push((address.clone(), Arc::new(protocol)));
         }
         Ok(Arc::new(Clients { nodes }))

@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use super::{ClientKind, Description, Variables};
 use crate::drivers::{Driver, give_login, text_of};
 
+/// More operations than a run has on one key.
+const ENDLESS_KEY: u64 = 1_000_000;
+
 /// The driver of a description, with the settings that it gets.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ChosenDriver {
@@ -41,6 +44,9 @@ impl Description {
         }
         if self.consistency.is_empty() {
             self.consistency.extend(driver.consistency.map(str::to_owned));
+        }
+        if driver.keeps_its_keys {
+            self.defaults.ops_per_key.get_or_insert(ENDLESS_KEY);
         }
         if driver.workloads.contains(&"queue") {
             // Both clients acknowledge a message after they have got it, so it may come again.
