@@ -195,6 +195,18 @@ fn a_part_of_the_table_holds_in_java() {
     check_all(Java, [("formed", Real), ("timeout", Real)]);
 }
 
+#[requires("javac", "/usr/share/java/junit-jupiter-api.jar", "redis-server")]
+#[test]
+fn a_system_property_reaches_the_test_but_no_file() {
+    let _machine = lock_machine();
+    let project = Project::new(Java);
+    let mut java = project.command("java");
+    java.args(["-Ddb.password=hunter2xyz", project::CONSOLE_LAUNCHER, "-c", "Property"]);
+    finish(&mut java).expect_code(1).expect_words(&["the password has <10> characters"]);
+    assert_eq!(project.verdicts(), 1);
+    finish(project.command("grep").args(["-r", "hunter2xyz", "."])).expect_code(1);
+}
+
 #[test]
 #[ignore = "slow: the whole table"]
 fn the_table_holds_on_real_nodes_in_java() {

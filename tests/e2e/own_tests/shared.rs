@@ -63,6 +63,20 @@ fn each_test_of_a_class_has_its_own_result() {
     check_groups(Java, Real, &[]);
 }
 
+#[requires("pytest-3", "redis-server")]
+#[test]
+fn a_fault_that_tests_nothing_fails_its_own_test() {
+    let _machine = lock_machine();
+    let project = Project::new(Python);
+    finish(project.with_python_library("pytest-3").arg("test_in_vain.py"))
+        .expect_code(1)
+        .expect_words(&[
+            "touched none of the system's data",
+            "FAILED test_in_vain.py::test_fault[wipe]",
+            "1 failed, 2 passed",
+        ]);
+}
+
 #[test]
 #[ignore = "slow: the whole table"]
 fn the_table_holds_on_shared_real_nodes() {

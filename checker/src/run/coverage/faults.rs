@@ -46,17 +46,12 @@ pub(super) fn tallies(run: &Run<'_>) -> BTreeMap<String, FaultCoverage> {
 }
 
 pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
-    let applied: FxHashMap<u64, &RecordedFault> =
-        run.faults.iter().filter_map(|fault| Some((fault.id?, fault))).collect();
+    let applied = by_id(run);
     let gap = |requested: &RequestedFaults| {
         let why = missed(run, requested, &applied)?;
         Some(Gap::Fault { name: requested.name.clone(), is_required: requested.is_required, why })
     };
     let of_requested = run.planned.faults.iter().filter_map(gap);
-    let of_implied = run.observations.iter().filter_map(|seen| {
-        let Observation::ImpliedFaults(implied) = seen else { return None };
-        gap_of_implied(run, implied, &applied)
-    });
     let of_lasting = run.observations.iter().filter_map(|seen| {
         let Observation::LastingFaultMissed { fault, reason, is_required } = seen else {
             return None;
@@ -66,7 +61,20 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
         Some(Gap::Fault { name, is_required: *is_required, why })
     });
     let of_run = none_during_operations(run).into_iter().chain(families_not_tried(run));
-    of_requested.chain(of_implied).chain(of_lasting).chain(of_run).collect()
+    of_requested.chain(gaps_of_implied(run)).chain(of_lasting).chain(of_run).collect()
+}
+
+fn by_id<'r>(run: &'r Run<'_>) -> FxHashMap<u64, &'r RecordedFault> {
+    run.faults.iter().filter_map(|fault| Some((fault.id?, fault))).collect()
+}
+
+pub(super) fn gaps_of_implied(run: &Run<'_>) -> Vec<Gap> {
+    let applied = by_id(run);
+    let gap = |seen: &Observation| {
+        let Observation::ImpliedFaults(implied) = seen else { return None };
+        gap_of_implied(run, implied, &applied)
+    };
+    run.observations.iter().filter_map(gap).collect()
 }
 
 fn gap_of_implied(

@@ -62,6 +62,13 @@ pub fn lacks_final_reads(history: &History) -> bool {
     })
 }
 
+/// Returns whether some [`Observation::ImpliedFaults`] of a run, which need not have ended, have
+/// tested nothing.
+#[must_use]
+pub fn has_faults_in_vain(history: &History) -> bool {
+    Run::of(history).is_some_and(|run| !faults::gaps_of_implied(&run).is_empty())
+}
+
 /// Returns the account of a run, or `None` if Labrys did not record `history`. O(n log n) for n
 /// operations.
 #[must_use]

@@ -30,7 +30,7 @@ use tokio::runtime::Handle;
 
 pub(crate) use self::own_faults::OwnFaults;
 use self::protocol::{Call, CallError, Greeting, PlacedCall, Reply, VERSION};
-pub(crate) use self::socket::ViolationCheck;
+pub(crate) use self::socket::FindingCheck;
 pub use self::socket::{Asked, ControlSocket, TestCall};
 use crate::faults::FaultDriver;
 use crate::interpreter::{Counters, Stop};

@@ -34,8 +34,9 @@ const MAX_CONNECTIONS: usize = 800;
 /// to read the names of the functions.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// A function that returns whether the history so far has a violation. It blocks.
-pub(crate) type ViolationCheck = Box<dyn Fn() -> Result<bool> + Send + Sync>;
+/// A function that returns whether the history so far has a violation, or a fault of a test that
+/// has tested nothing. It blocks.
+pub(crate) type FindingCheck = Box<dyn Fn() -> Result<bool> + Send + Sync>;
 
 /// A call that is about the test, and not about its cluster. See [`Call`].
 #[allow(missing_docs, reason = "documented there")]
@@ -69,7 +70,7 @@ struct Served {
     scope: Scope,
     steps: Steps,
     test_calls: mpsc::UnboundedSender<Asked>,
-    has_violation: ViolationCheck,
+    has_finding: FindingCheck,
     /// How each node started before the first test.
     first_specs: Vec<DaemonSpec>,
     /// When the time limit has last begun.
@@ -85,7 +86,7 @@ impl ControlSocket {
         control: Arc<Control>,
         driver: FaultDriver,
         sink: Arc<dyn EventSink>,
-        has_violation: ViolationCheck,
+        has_finding: FindingCheck,
     ) -> Result<ControlSocket> {
         let listener = UnixListener::bind(PATH).context(PATH)?;
         let (sender, test_calls) = mpsc::unbounded_channel();
@@ -96,7 +97,7 @@ impl ControlSocket {
             scope: Scope::default(),
             steps: Steps::new(sink),
             test_calls: sender,
-            has_violation,
+            has_finding,
             renewed: Mutex::new(Instant::now()),
             connections: AtomicUsize::new(0),
             has_been_called: false.into(),
@@ -133,7 +134,7 @@ impl ControlSocket {
     }
 
     /// Undoes the faults of a test, and waits for the cluster. Returns whether another test can use
-    /// it: not after a violation, or if its nodes are no longer those of the description.
+    /// it: not after a finding, or if its nodes are no longer those of the description.
     pub async fn restore_cluster(&self) -> Result<bool> {
         let served = Arc::clone(&self.served);
         tokio::task::spawn_blocking(move || served.restore_cluster()).await?
@@ -249,6 +250,6 @@ impl Served {
             && runtime.block_on(wait_until_recovered(cluster, config.recovery_timeout())).is_ok();
         let is_unchanged = specs(&self.control) == self.first_specs
             && !self.scope.has_upgraded.load(Ordering::Relaxed);
-        Ok(has_recovered && is_unchanged && !(self.has_violation)()?)
+        Ok(has_recovered && is_unchanged && !(self.has_finding)()?)
     }
 }

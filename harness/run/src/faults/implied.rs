@@ -3,9 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use labrys_checker::observer::{ImpliedFaults, Reach, RequestedFaults};
-use labrys_config::{TestConfig, name_of};
+use anyhow::Result;
+use labrys_checker::observer::{ImpliedFaults, Observation, Reach, RequestedFaults};
+use labrys_config::{NO_WORKLOAD, TestConfig, name_of};
 use labrys_faults::types::{DiskFault, Effect, Evidence, Family, Fault, Nodes, RestartData};
+use labrys_history::Recorder;
+
+use crate::under_test::Cluster;
 
 /// A fault that has ended.
 #[derive(Clone)]
@@ -106,4 +110,24 @@ pub(crate) fn implied_faults(
         }
     }
     kinds
+}
+
+/// Records the `implied` faults, and where the nodes have written if that matters to them. Blocks.
+pub(crate) fn record_implied(
+    implied: Vec<ImpliedFaults>,
+    config: &TestConfig,
+    cluster: &Cluster,
+    recorder: &Recorder,
+) -> Result<()> {
+    let mut observations = Vec::new();
+    if implied.iter().any(|kind| matches!(kind.reach, Some(Reach::Disk | Reach::Data))) {
+        // A test or a driver may store a single value, but a workload stores many.
+        let is_busy = config.workload != NO_WORKLOAD && !config.has_own_test();
+        observations = cluster.written_places(is_busy)?;
+    }
+    observations.extend(implied.into_iter().map(Observation::ImpliedFaults));
+    for observation in observations {
+        recorder.record(observation.draft())?;
+    }
+    Ok(())
 }

@@ -22,7 +22,7 @@ pub use driver::{FaultDriver, describe};
 pub(crate) use driver::{OwnEffect, OwnProgress, UserFaults};
 pub(crate) use generator::RunningTrials;
 pub use generator::{Action, PlannedFaults, Signals, SkippedFaults, operation, step_of};
-pub(crate) use implied::implied_faults;
+pub(crate) use implied::{implied_faults, record_implied};
 pub(crate) use kept::kept_faults;
 pub use kept::{note_of_kept, pin};
 pub use link::{NemesisSetup, serve_nemesis};

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use labrys_checker::Checker as _;
 use labrys_checker::invariants::NO_CRASHES;
 use labrys_checker::lasting::LastingFault;
-use labrys_checker::observer::{Observation, Reach};
+use labrys_checker::observer::Observation;
 use labrys_checker::verdict::{UnknownKind, Validity};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{InboundCut, NO_WORKLOAD, TestConfig, interrupt, milliseconds};
@@ -24,7 +24,8 @@ use labrys_workloads::{Workload, WorkloadEntry, WorkloadOptions};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::fail_fast::{OnlineCheckerFn, await_violation, violation_check};
+use super::between_tests;
+use super::fail_fast::{OnlineCheckerFn, await_violation};
 use super::history_check::HistoryCheck;
 use super::hosts::HostWatch;
 use super::lasting::{LastingFaults, Writes};
@@ -35,8 +36,8 @@ use crate::control::{Control, ControlSocket, OwnFaults};
 use crate::deployment::Deployment;
 use crate::faults::{
     Action, FaultDriver, OutageBudget, PlannedFaults, RunningTrials, SkippedFaults, TrialLog,
-    TrialsOnCluster, announce_for, implied_faults, kept_faults, promise_of, requested_faults,
-    start_nemesis, step_of,
+    TrialsOnCluster, announce_for, implied_faults, kept_faults, promise_of, record_implied,
+    requested_faults, start_nemesis, step_of,
 };
 use crate::interpreter::{
     Components, EventSink, Interpreter, InterpreterConfig, NemesisDriver, NoNemesis, Stop,
@@ -295,7 +296,7 @@ impl<'a> ActiveRun<'a> {
         let socket = match &self.faults {
             Some(driver) if config.has_own_test() => {
                 let control = Arc::clone(&self.control);
-                let check = violation_check(self.test, &self.recorder);
+                let check = between_tests::check(self.test, &self.recorder, driver);
                 Some(ControlSocket::open(control, driver.clone(), self.recorder.clone(), check)?)
             }
             Some(_) | None => None,
@@ -343,13 +344,7 @@ impl<'a> ActiveRun<'a> {
             &requested_faults(config, plan, &self.trial_log.faults())?,
             &driver.ended(),
         );
-        if implied.iter().any(|kind| matches!(kind.reach, Some(Reach::Disk | Reach::Data))) {
-            // A test or a driver may store a single value, but a workload stores many.
-            let is_busy = config.workload != NO_WORKLOAD && !config.has_own_test();
-            let written = tokio::task::block_in_place(|| cluster.written_places(is_busy))?;
-            written.into_iter().try_for_each(|wrote| self.record(wrote))?;
-        }
-        implied.into_iter().try_for_each(|kind| self.record(Observation::ImpliedFaults(kind)))
+        tokio::task::block_in_place(|| record_implied(implied, config, cluster, &self.recorder))
     }
 
     pub fn record_skipped_faults(&self) -> Result<()> {

@@ -1,19 +1,16 @@
 //! Checks a run during its main phase: its finished parts, and what it has recorded since. That
 //! stops it soon after its first new violation, but does not produce the verdict.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use labrys_history::Recorder;
-use labrys_testbed::process::lock;
-use tokio::runtime::Handle;
 
 use super::active::Test;
 use super::history_check::HistoryCheck;
 use super::length::Length;
-use crate::control::ViolationCheck;
 use crate::under_test::LogScans;
 
 /// A callback that checks the history so far, and returns whether the run should stop. It may
@@ -77,23 +74,4 @@ pub(super) async fn await_violation(
             began.elapsed() * PAUSE_PER_CHECK
         });
     }
-}
-
-/// Returns a check of all that has happened up to its call, for the pauses between tests.
-pub(super) fn violation_check(test: Test<'_>, recorder: &Arc<Recorder>) -> ViolationCheck {
-    let Some(online_checker) = test.online_checker.cloned() else { return Box::new(|| Ok(false)) };
-    let cluster = Arc::clone(test.cluster);
-    let check = Arc::clone(test.check);
-    let recorder = Arc::clone(recorder);
-    let runtime = Handle::current();
-    let scans = Mutex::new(LogScans::default());
-    Box::new(move || {
-        let mut observations = runtime.block_on(cluster.observe())?;
-        observations.extend(runtime.block_on(cluster.reported_violations(&mut lock(&scans))));
-        for observation in observations {
-            recorder.record(observation.draft())?;
-        }
-        recorder.flush();
-        Ok(online_checker(&check, &AtomicBool::new(false)))
-    })
 }

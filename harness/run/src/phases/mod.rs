@@ -7,6 +7,7 @@
 //! error. A run that stops at a violation goes straight to the teardown.
 
 mod active;
+mod between_tests;
 mod check;
 mod fail_fast;
 mod history_check;

@@ -389,6 +389,13 @@ impl FaultDriver {
         lock(&self.0.state).ended.clone()
     }
 
+    /// Removes the faults that a test has asked for from those that have [ended](Self::ended), and
+    /// returns them.
+    pub(crate) fn take_ended_of_test(&self) -> BTreeMap<u64, Ended> {
+        let is_of_test = |_: &u64, ended: &mut Ended| ended.is_named && ended.within.is_none();
+        lock(&self.0.state).ended.extract_if(.., is_of_test).collect()
+    }
+
     /// Returns which planned faults have been applied and undone.
     pub(crate) fn happened(&self) -> Happened {
         lock(&self.0.state).happened.clone()
