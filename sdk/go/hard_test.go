@@ -106,8 +106,8 @@ func TestTheGreedySearchDoesNotTryAllSubsetsOfTheReads(t *testing.T) {
 	}
 	for last, expected := range map[string]CheckResult{"ab": Ok, "never": Illegal} {
 		history[2].Output = last
-		greedy := newPlain(&model, taskOf(t, journal.ToModel(), history).parts[0], 0, greedyThrift)
-		if found := greedy.run(context.Background(), 1000); found != expected {
+		search := newPlain(&model, taskOf(t, journal.ToModel(), history).parts[0], 0, greedy)
+		if found := search.run(context.Background(), 1000); found != expected {
 			t.Errorf("%s: %s", last, found)
 		}
 	}

@@ -15,11 +15,12 @@ import (
 // That search applies an operation that timed out as early as it can, which is hopeless if many never took effect. A thrifty search
 // tries those last, and only a few at a time. It can find an order, but its failure proves nothing.
 //
-// The most thrifty search is also greedy. It takes an operation that leaves the state unchanged for a read, which needs no other
-// place, and otherwise begins with the operation that returns first. So it does not try all subsets of the reads in flight.
+// A history without timeouts gets a greedy search instead. It takes an operation that leaves the state unchanged for a read, which
+// needs no other place, and otherwise begins with the operation that returns first. So it does not try all subsets of the reads in
+// flight. Its failure proves nothing either, because that operation may be a write.
 type plain struct {
 	model *Model
-	// For a thrifty search, the number of timeouts that it may apply among any thriftyWindow operations; otherwise 0.
+	// For a thrifty search, the number of timeouts that it may apply among any thriftyWindow operations; otherwise 0 or greedy.
 	thrift int
 	links  []link
 	// The links in order of return.
@@ -73,8 +74,8 @@ const (
 	atTimeouts
 )
 
-// greedyThrift is the thrift of the greedy search.
-const greedyThrift = 1
+// greedy is the thrift that makes a search greedy.
+const greedy = -1
 
 // newPlain returns a search that has taken no step. It watches at least its first `watched` states for changes in place.
 func newPlain(model *Model, part []*entry, watched, thrift int) *plain {
@@ -159,7 +160,7 @@ func (search *plain) run(ctx context.Context, moves int) CheckResult {
 // begin chooses the first operation to try in a new configuration.
 func (search *plain) begin() {
 	search.at.link, search.at.stage = search.links[head].next, atOthers
-	if search.thrift == greedyThrift {
+	if search.thrift == greedy {
 		search.at.stage = atReads
 	}
 }

@@ -184,11 +184,15 @@ func (race *race) finish(ctx context.Context, part []*entry, current **plain) Ch
 		return newPlain(&race.model, part, 2+watchedStates/len(race.task.parts), thrift)
 	}
 	complete, thrifty := start(0), (*plain)(nil)
-	hasHelp := false
+	mayBeGreedy := true
 	for turn := 1; !hasEnded(ctx.Done()); turn++ {
-		isSlow := (turn-turnsPerThrifty)*movesPerTurn > easyMoves*int(complete.furthest.level)
-		if !hasHelp && (isSlow || turn == turnsPerThrifty+4*len(part)/movesPerTurn && hasTimeouts(part)) {
-			thrifty, hasHelp = start(greedyThrift), true
+		if turn == turnsPerThrifty+4*len(part)/movesPerTurn && hasTimeouts(part) {
+			thrifty, mayBeGreedy = start(1), false
+		}
+		if mayBeGreedy && (turn-turnsPerThrifty)*movesPerTurn > easyMoves*int(complete.furthest.level) {
+			if mayBeGreedy = false; !hasTimeouts(part) {
+				thrifty = start(greedy)
+			}
 		}
 		*current = complete
 		if thrifty != nil && (turn%turnsPerThrifty == 0 || turn%2 == 0 && thrifty.furthest.level > complete.furthest.level) {
@@ -196,7 +200,7 @@ func (race *race) finish(ctx context.Context, part []*entry, current **plain) Ch
 		}
 		result := race.turn(ctx, *current)
 		if result == Illegal && *current == thrifty {
-			if thrifty = nil; (*current).thrift < thriftyWindow && hasTimeouts(part) {
+			if thrifty = nil; (*current).thrift != greedy && (*current).thrift < thriftyWindow {
 				thrifty = start((*current).thrift + 1)
 			}
 		} else if result != Unknown {

@@ -64,6 +64,7 @@ const BLACK_BOX: Shares = Shares {
     joining: &[(Search::Guided, 2 * UNIT), (Search::Merged, UNIT)],
     bonus: 64 * UNIT,
 };
+/// The best-first search needs a large share for sets with many clients: see `bench cliffs`.
 const WELL_KNOWN: Shares = Shares {
     first: &[(Search::Wgl, 1)],
     joining: &[(Search::BestFirst, 32), (Search::Guided, 16), (Search::Merged, 2)],

@@ -1,6 +1,5 @@
-//! The benchmarks of `cargo xtask bench`: the checker ([`run`], [`variations`]),
-//! `labrys check` on [`files`], the
-//! reference store compared with etcd ([`store`]), and the [`simulation`].
+//! The benchmarks of `cargo xtask bench`: the checker ([`run`], [`variations`]), `labrys check` on
+//! [`files`], the reference store compared with etcd ([`store`]), and the [`simulation`].
 //!
 //! Each benchmark prints a table with one row per measurement. For the checker and the simulation,
 //! each row is measured in a child process, started with the hidden command [`ROW_COMMAND`]. A

@@ -3,7 +3,8 @@
 //! A fault that the user has named must take effect: in `--nemesis`, in a schedule, in a test, or
 //! as a step of a fault of their own. A program also chooses the moment, and may want a fault that
 //! finds nothing to do, such as a partition of idle nodes. So for its faults it is enough to have
-//! within their [`Reach`] something that the system uses at any time of the run.
+//! within their [`Reach`] something that the system uses at any time of the run. On a shared
+//! cluster, the harness lists each test's faults apart, and ends the run if they have not.
 
 use std::collections::BTreeMap;
 

@@ -51,8 +51,9 @@ pub struct Redis {
     user: Option<String>,
     /// If set, each connection to a node starts with `AUTH`.
     password: Option<String>,
+    /// The other nodes, among which the client of a replica looks for the primary.
     #[serde(skip)]
-    asks_for_primary: bool,
+    candidates: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -76,7 +77,7 @@ impl Default for Redis {
             cluster: false,
             user: None,
             password: None,
-            asks_for_primary: false,
+            candidates: Vec::new(),
         }
     }
 }
@@ -93,20 +94,46 @@ impl Redis {
         }
     }
 
-    /// Returns a connection to the primary if the node of `connection` is a replica, and otherwise
-    /// that one.
-    async fn go_to_primary(&self, mut connection: Connection) -> Result<Connection, String> {
-        let command = ["INFO", "replication"].map(str::to_owned);
-        // A server that does not know the command has no replicas that it could name.
-        let Reply::Text(info) = call(&mut connection, &command).await? else {
-            return Ok(connection);
-        };
-        let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name));
-        let (Some(host), Some(port)) = (field("master_host:"), field("master_port:")) else {
-            return Ok(connection);
-        };
-        self.log_in(BufReader::new(tcp(&format!("{host}:{port}")).await?)).await
+    async fn open(&self, address: &str) -> Result<Connection, String> {
+        self.log_in(BufReader::new(tcp(address).await?)).await
     }
+
+    /// Returns a connection to the primary. That is `own` unless its node is a replica, or if all
+    /// nodes are.
+    async fn go_to_primary(&self, mut own: Connection) -> Result<Connection, String> {
+        let Some(named) = primary_of(&mut own).await? else { return Ok(own) };
+        if self.candidates.contains(&named) {
+            return self.open(&named).await;
+        }
+        // The nodes know each other by other addresses than the clients do, as in containers.
+        let mut fallback = Ok(own);
+        for address in &self.candidates {
+            match self.open(address).await {
+                Ok(mut other) => {
+                    if primary_of(&mut other).await?.is_none() {
+                        return Ok(other);
+                    }
+                }
+                Err(problem) => fallback = Err(problem),
+            }
+        }
+        fallback
+    }
+}
+
+/// Returns the address of the node's primary, if it is a replica.
+async fn primary_of(connection: &mut Connection) -> Result<Option<String>, String> {
+    let info = match call(connection, &["INFO", "replication"].map(str::to_owned)).await? {
+        Reply::Text(info) => info,
+        Reply::Error(error) if error.starts_with("BUSY ") => return Err(error),
+        // The server does not know the command, or does not allow it.
+        Reply::Error(_) | Reply::Nil | Reply::List(_) | Reply::Garbled(_) | Reply::TooLong => {
+            return Ok(None);
+        }
+    };
+    let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name));
+    let primary = field("master_host:").zip(field("master_port:"));
+    Ok(primary.map(|(host, port)| format!("{host}:{port}")))
 }
 
 #[async_trait]
@@ -114,11 +141,13 @@ impl RegisterProtocol for Redis {
     type Connection = Connection;
 
     /// A server that needs commands of its own may not survive an unexpected one.
-    fn note_other_nodes(&mut self) {
+    fn note_other_nodes(&mut self, addresses: Vec<String>) {
         let usual = Redis::default();
         let has_usual_commands =
             self.read == usual.read && self.write == usual.write && self.cas == usual.cas;
-        self.asks_for_primary = has_usual_commands && self.reads == Reads::Primary;
+        if has_usual_commands && self.reads == Reads::Primary {
+            self.candidates = addresses;
+        }
     }
 
     fn address(&self, own: &str) -> String {
@@ -131,7 +160,7 @@ impl RegisterProtocol for Redis {
         let mut connection = BufReader::new(tcp(address).await?);
         if self.sentinel.as_deref() != Some(address) {
             connection = self.log_in(connection).await?;
-            if self.asks_for_primary {
+            if !self.candidates.is_empty() {
                 connection = self.go_to_primary(connection).await?;
             }
             return Ok(connection);
@@ -139,9 +168,7 @@ impl RegisterProtocol for Redis {
         let command =
             ["SENTINEL", "get-master-addr-by-name", &self.primary_name].map(str::to_owned);
         match call(&mut connection, &command).await? {
-            Reply::List(host_and_port) => {
-                self.log_in(BufReader::new(tcp(&host_and_port.join(":")).await?)).await
-            }
+            Reply::List(host_and_port) => self.open(&host_and_port.join(":")).await,
             other => Err(format!(
                 "Sentinel at {address} does not know `{}`: {other:?}",
                 self.primary_name
@@ -346,13 +373,15 @@ mod tests {
 
     #[tokio::test]
     async fn the_client_of_a_replica_goes_to_the_primary() {
-        let primary = node(vec![replies_with(":2\r\n")]).await;
+        let primary = node(vec![replies_with(":2\r\n"); 2]).await;
         let (host, port) = primary.split_once(':').expect("a port");
         let info = format!("role:slave\r\nmaster_host:{host}\r\nmaster_port:{port}\r\n");
-        let of_replica = replies_with(format!("${}\r\n{info}\r\n", info.len()));
+        let of_replica = |info: &str| replies_with(format!("${}\r\n{info}\r\n", info.len()));
+        let in_container = info.replace(host, "primary.invalid");
         let own_value = replies_with(":1\r\n");
         for (settings, reactions, expected) in [
-            ("", vec![of_replica, own_value.clone()], "ok 2"),
+            ("", vec![of_replica(&info), own_value.clone()], "ok 2"),
+            ("", vec![of_replica(&in_container), own_value.clone()], "ok 2"),
             ("", vec![replies_with("$11\r\nrole:master\r\n"), own_value.clone()], "ok 1"),
             ("", vec![replies_with("-ERR unknown command\r\n"), own_value.clone()], "ok 1"),
             ("reads = 'own'", vec![own_value.clone()], "ok 1"),

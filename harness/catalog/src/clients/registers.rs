@@ -98,8 +98,8 @@ pub trait RegisterProtocol: DeserializeOwned + Send + Sync + 'static {
         true
     }
 
-    /// Tells the protocol that the clients have more than one node.
-    fn note_other_nodes(&mut self) {}
+    /// Tells the protocol the addresses of the nodes other than its own.
+    fn note_other_nodes(&mut self, _addresses: Vec<String>) {}
 
     /// Returns the address to connect to, for a client bound to the node at `own`.
     fn address(&self, own: &str) -> String {
@@ -184,9 +184,8 @@ impl<P: RegisterProtocol> Protocol for Configured<P> {
         for (address, variables) in endpoints.addresses.iter().zip(&endpoints.variables) {
             let mut protocol = read::<P>(&self.settings, variables)
                 .map_err(|problem| invalid("client", problem))?;
-            if endpoints.addresses.len() > 1 {
-                protocol.note_other_nodes();
-            }
+            let others = endpoints.addresses.iter().filter(|other| *other != address);
+            protocol.note_other_nodes(others.cloned().collect());
             nodes.push((address.clone(), Arc::new(protocol)));
         }
         Ok(Arc::new(Clients { nodes }))

@@ -20,6 +20,7 @@ pub(crate) struct Ended {
     /// Whether a test or one of the user's faults has asked for it.
     pub is_named: bool,
     pub reach: Option<Reach>,
+    pub took_effect: bool,
 }
 
 /// Returns what a fault has held, given all of its `evidence`. One that waits for an event, or
@@ -75,7 +76,7 @@ pub(crate) fn implied_faults(
     // `all` also has the families of which the system promises nothing.
     let has_all = config.nemesis.iter().any(|entry| name_of(entry) == "all");
     let is_required = |id| requested.iter().any(|it| it.is_required && it.ids.contains(&id));
-    let kind_of = |Ended { fault, within, is_named, reach }: &Ended| {
+    let kind_of = |Ended { fault, within, is_named, reach, .. }: &Ended| {
         let is_on_disk = matches!(reach, Some(Reach::Disk | Reach::Data));
         if !is_named {
             let family = fault.family();

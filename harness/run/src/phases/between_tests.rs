@@ -35,8 +35,12 @@ fn check_of_faults(test: Test<'_>, recorder: &Arc<Recorder>, driver: &FaultDrive
     let recorder = Arc::clone(recorder);
     let driver = driver.clone();
     Box::new(move || -> Result<bool> {
-        let implied = implied_faults(&config, &[], &[], &driver.take_ended_of_test());
-        let is_in_doubt = implied.iter().any(|kind| kind.reach != Some(Reach::Node));
+        let ended = driver.take_ended_of_test();
+        let implied = implied_faults(&config, &[], &[], &ended);
+        // Reading the history after every test would take quadratic time.
+        let is_in_doubt = implied.iter().any(|kind| {
+            kind.reach != Some(Reach::Node) && !kind.ids.iter().any(|id| ended[id].took_effect)
+        });
         record_implied(implied, &config, &cluster, &recorder)?;
         if !is_in_doubt {
             return Ok(false);

@@ -93,9 +93,11 @@ impl Swarm<'_> {
     pub(super) fn with_light_load(&self, mut options: TestOptions) -> TestOptions {
         let described = &self.description.defaults;
         let is_light = self.has_handovers || self.given.capabilities().has_virtual_time;
-        if is_light && options.rate == described.rate {
-            let drawn = self.rate();
-            options.rate = options.rate.filter(|rate| *rate > 0.0 && *rate < drawn).or(Some(drawn));
+        let drawn = self.rate();
+        // 0 means unlimited.
+        let is_lower = described.rate.is_some_and(|rate| rate > 0.0 && rate < drawn);
+        if is_light && options.rate == described.rate && !is_lower {
+            options.rate = Some(drawn);
         }
         if self.has_one_fault_at_a_time() && options.concurrency == described.concurrency {
             let nodes = options.nodes.expect("it has been drawn");

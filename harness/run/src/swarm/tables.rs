@@ -125,7 +125,7 @@ pub const LASTING_FAULTS: (usize, f64) = (2, 15.0);
 /// The faults of a `lease` run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseFaults {
-    /// Only [`PAUSE_FOR_LEASES`], each time for longer than any lease.
+    /// Only [`PAUSE_FOR_LEASES`], on average for the longest TTL and a failover.
     LongPauses,
     /// Only [`KINDS_FOR_LEASES`].
     OfLeader,

@@ -104,7 +104,8 @@ impl Case {
     /// Returns the easy histories, each with each change, and those of `bench check --quick`.
     pub fn all() -> Vec<Case> {
         let mut cases = Case::easy();
-        let changed = |easy: Case| Change::ALL.into_iter().filter_map(move |it| easy.changed(it));
+        let changed =
+            |easy: Case| Change::ALL.into_iter().filter_map(move |change| easy.changed(change));
         cases.extend(Case::easy().into_iter().flat_map(changed));
         let sweep = rows::sweep(true).into_iter().flat_map(|series| series.rows);
         cases.extend(sweep.map(Case::BuiltIn));

@@ -123,7 +123,10 @@ fn measure_line(bench: &Bench<'_>, case: Case, language: Language) -> anyhow::Re
     let easy = measure(bench, case, language)?;
     let mut steps = Vec::new();
     // Without a verdict on the easy history, there is nothing to compare with.
-    for change in Change::ALL.into_iter().filter(|_| easy.is_valid().is_some()) {
+    if easy.is_valid().is_none() {
+        return Ok(Line { case, language, easy, steps });
+    }
+    for change in Change::ALL {
         if let Some(changed) = case.changed(change) {
             steps.push(Step::new(change, &easy, measure(bench, changed, language)?));
         }

@@ -86,7 +86,10 @@ impl Line {
 pub fn run(options: &SearchOptions, to_stderr: bool) -> anyhow::Result<Report> {
     let mut files = Vec::new();
     for entry in options.corpus.iter().flat_map(|path| WalkDir::new(path).sort_by_file_name()) {
-        files.extend(Some(entry?.into_path()).filter(|path| path.is_file()));
+        let path = entry?.into_path();
+        if path.is_file() {
+            files.push(path);
+        }
     }
     let cases = options.variations.chosen(Case::all())?;
     let bench = Bench::new(&options.variations)?;
@@ -94,8 +97,10 @@ pub fn run(options: &SearchOptions, to_stderr: bool) -> anyhow::Result<Report> {
     table.row("time without", &Search::ALL.map(Search::name));
     let mut lines = Vec::new();
     let mut add = |line: Option<Line>| {
-        line.iter().for_each(|line| line.print(&mut table));
-        lines.extend(line);
+        if let Some(line) = line {
+            line.print(&mut table);
+            lines.push(line);
+        }
     };
     for case in cases {
         add(Line::measure(case.to_string(), |without| bench.in_rust(case, without))?);
@@ -109,7 +114,10 @@ pub fn run(options: &SearchOptions, to_stderr: bool) -> anyhow::Result<Report> {
         (0..Search::ALL.len()).map(count).collect()
     };
     let total = lines.len();
-    table.row(format!("of {total} histories, decided only with it"), &counts(|it| it.is_none()));
+    table.row(
+        format!("of {total} histories, decided only with it"),
+        &counts(|ratio| ratio.is_none()),
+    );
     table.row("decided twice as soon", &counts(|ratio| ratio.is_some_and(|ratio| ratio >= 2.0)));
     let is_wrong = lines.iter().any(Line::is_wrong);
     Ok(Report { results: json!(lines), table: table.text, is_wrong })

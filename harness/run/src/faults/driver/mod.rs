@@ -389,11 +389,16 @@ impl FaultDriver {
         lock(&self.0.state).ended.clone()
     }
 
-    /// Removes the faults that a test has asked for from those that have [ended](Self::ended), and
-    /// returns them.
+    /// Removes the faults that a test has asked for, with their parts, from those that have
+    /// [ended](Self::ended), and returns them.
     pub(crate) fn take_ended_of_test(&self) -> BTreeMap<u64, Ended> {
-        let is_of_test = |_: &u64, ended: &mut Ended| ended.is_named && ended.within.is_none();
-        lock(&self.0.state).ended.extract_if(.., is_of_test).collect()
+        let all = &mut lock(&self.0.state).ended;
+        let mut taken: BTreeMap<u64, Ended> =
+            all.extract_if(.., |_, ended| ended.is_named && ended.within.is_none()).collect();
+        let is_part = |ended: &Ended| ended.within.is_some_and(|owner| taken.contains_key(&owner));
+        let parts: Vec<(u64, Ended)> = all.extract_if(.., |_, ended| is_part(ended)).collect();
+        taken.extend(parts);
+        taken
     }
 
     /// Returns which planned faults have been applied and undone.

@@ -191,7 +191,9 @@ impl FaultDriver {
         }
         state.writer.append(&injected)?;
         let reach = reach(&injected.resolved, &injected.evidence);
-        state.ended.insert(id, Ended { fault: injected.resolved, within, is_named, reach });
+        let took_effect = injected.took_effect;
+        let ended = Ended { fault: injected.resolved, within, is_named, reach, took_effect };
+        state.ended.insert(id, ended);
         Ok(())
     }
 }
