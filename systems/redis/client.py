@@ -22,6 +22,10 @@ SCRIPTS = {
 REJECTIONS = (redis.BusyLoadingError, redis.ReadOnlyError, redis.exceptions.ClusterDownError, redis.exceptions.MovedError)
 db = None
 
+def is_primary(node):
+    # Kvrocks says nothing while it loads a full sync. A server without replicas may leave out the section.
+    return node.info("replication").get("role") != "slave" and not node.info("persistence").get("loading")
+
 def connect(timeout):
     settings = dict(protocol=2, socket_timeout=timeout, socket_connect_timeout=0.5, retry=Retry(NoBackoff(), 0), **TLS if drivers.ca else {})
     if drivers.settings.get("cluster") == "true":
@@ -33,10 +37,21 @@ def connect(timeout):
         primary.ping()
         return primary
     own = redis.Redis(drivers.own.host, drivers.own.port, **LOGIN, **settings)
-    replication = {} if drivers.settings.get("reads") == "own" else own.info("replication")
-    if replication.get("role") != "slave":
+    if drivers.settings.get("reads") == "own" or len(drivers.servers) == 1 or is_primary(own):
         return own
-    return redis.Redis(replication["master_host"], replication["master_port"], **LOGIN, **settings)
+    for server in drivers.servers[1:]:
+        try:
+            # A paused node accepts the connection.
+            role = redis.Redis(server.host, server.port, **LOGIN, **{**settings, "socket_timeout": 0.5}).info("replication").get("role")
+        except redis.RedisError:
+            role = None
+        if role == "master":
+            return redis.Redis(server.host, server.port, **LOGIN, **settings)
+        if role != "slave":
+            own = None
+    if own is None:
+        raise ConnectionError("no node says that it is the primary")
+    return own
 
 def perform(op):
     # The braces put the three keys in one hash slot.

@@ -201,7 +201,8 @@ fn a_system_property_reaches_the_test_but_no_file() {
     let _machine = lock_machine();
     let project = Project::new(Java);
     let mut java = project.command("java");
-    java.args(["-Ddb.password=hunter2xyz", project::CONSOLE_LAUNCHER, "-c", "Property"]);
+    java.args(["-Ddb.password=hunter2xyz", "-Duser.password=hunter2xyz"]);
+    java.args([project::CONSOLE_LAUNCHER, "-c", "Property"]);
     finish(&mut java).expect_code(1).expect_words(&["the password has <10> characters"]);
     assert_eq!(project.verdicts(), 1);
     finish(project.command("grep").args(["-r", "hunter2xyz", "."])).expect_code(1);

@@ -1,5 +1,7 @@
 """A number of items, of which a reservation takes some if there are enough."""
 
+from __future__ import annotations
+
 from collections.abc import Iterator
 from typing import Any
 

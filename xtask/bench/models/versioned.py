@@ -1,5 +1,7 @@
 """A version and a value, which is replaced only if the writer knows that version."""
 
+from __future__ import annotations
+
 from collections.abc import Iterator
 from typing import Any
 

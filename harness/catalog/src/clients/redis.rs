@@ -19,7 +19,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 
 use crate::clients::registers::{
-    MAX_REPLY_BYTES, Redirect, RegisterProtocol, Response, decode_written, tcp,
+    CONNECT_TIMEOUT, MAX_REPLY_BYTES, Redirect, RegisterProtocol, Response, decode_written, tcp,
 };
 use crate::description::Variables;
 
@@ -102,19 +102,21 @@ impl Redis {
     /// nodes are.
     async fn go_to_primary(&self, mut own: Connection) -> Result<Connection, String> {
         let Some(named) = primary_of(&mut own).await? else { return Ok(own) };
-        if self.candidates.contains(&named) {
-            return self.open(&named).await;
-        }
-        // The nodes know each other by other addresses than the clients do, as in containers.
+        // In containers, the nodes know each other by other addresses than the clients do.
+        let (first, others): (Vec<_>, Vec<_>) =
+            self.candidates.iter().partition(|address| **address == named);
         let mut fallback = Ok(own);
-        for address in &self.candidates {
-            match self.open(address).await {
-                Ok(mut other) => {
-                    if primary_of(&mut other).await?.is_none() {
-                        return Ok(other);
-                    }
-                }
-                Err(problem) => fallback = Err(problem),
+        for address in first.into_iter().chain(others) {
+            let ask = async {
+                let mut other = self.open(address).await?;
+                Ok::<_, String>(primary_of(&mut other).await?.is_none().then_some(other))
+            };
+            // A paused node accepts the connection.
+            match tokio::time::timeout(CONNECT_TIMEOUT, ask).await {
+                Ok(Ok(Some(primary))) => return Ok(primary),
+                Ok(Ok(None)) => {}
+                Ok(Err(problem)) => fallback = Err(problem),
+                Err(_) => fallback = Err(format!("{address} does not say whether it is primary")),
             }
         }
         fallback
@@ -131,6 +133,10 @@ async fn primary_of(connection: &mut Connection) -> Result<Option<String>, Strin
             return Ok(None);
         }
     };
+    // Kvrocks has only the heading while it loads a full sync.
+    if info.trim() == "# Replication" {
+        return Err("the node does not know its role yet".to_owned());
+    }
     let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name));
     let primary = field("master_host:").zip(field("master_port:"));
     Ok(primary.map(|(host, port)| format!("{host}:{port}")))

@@ -97,7 +97,7 @@ pub(crate) fn implied_faults(
             return Some((format!("the test's `{}`", fault.name()), *reach, true));
         };
         let name = format!("`{}` in your fault `{}`", fault.name(), ended.get(owner)?.fault.name());
-        if is_required(*owner) {
+        if is_required(*owner) || ended[owner].is_named {
             return Some((name, *reach, true));
         }
         (is_default_run && is_on_disk).then_some((name, *reach, false))

@@ -41,6 +41,9 @@ record Outcome(Json json) {
         + "|basedir|localRepository|test|java\\.io\\.tmpdir|java\\.security\\.manager";
     /** Those that a JVM sets itself, unless they are among its options. */
     private static final String JDK_PROPERTIES = "(java|jdk|sun|os|user|file|path|line|native|stdin|stdout|stderr)\\..*";
+    /** Those that it reads as it starts, and that must therefore be in its command. None is a secret. */
+    private static final String START_PROPERTIES = "[\\w.]*\\.encoding|user\\.(timezone|language|country|variant|home)|jdk\\..*"
+        + "|java\\.(library\\.path|net\\.prefer.*|security\\.(egd|properties)|locale\\.providers|system\\.class\\.loader)";
     /** JUnit's settings after `junit.jupiter.` that change what a test does. An extension cannot list those that are set. */
     private static final String SETTINGS = "conditions.deactivate extensions.autodetection.enabled extensions.autodetection.include "
         + "extensions.autodetection.exclude testinstance.lifecycle.default testmethod.order.default testclass.order.default "
@@ -50,9 +53,9 @@ record Outcome(Json json) {
 
     /** Runs the tests with these IDs, which are `scope` or lie within it. */
     static Outcome of(ExtensionContext scope, List<String> ids, Map<String, Object> keys) {
-        try (UsersProperties properties = UsersProperties.save(Inside.nameOf(scope), name -> !name.matches(RUNNERS_PROPERTIES + "|" + JDK_PROPERTIES))) {
+        try (UsersProperties properties = UsersProperties.save(Inside.nameOf(scope), Outcome::isUsers)) {
             List<String> command = java(scope.getRequiredTestClass());
-            command.add(properties.option());
+            command.addAll(properties.options());
             for (String setting : SETTINGS.split(" ")) {
                 String name = "junit.jupiter." + setting;
                 scope.getConfigurationParameter(name).ifPresent(value -> command.add("-D" + name + "=" + value));
@@ -71,6 +74,13 @@ record Outcome(Json json) {
         } catch (IOException error) {
             throw new UncheckedIOException("labrys: " + error.getMessage(), error);
         }
+    }
+
+    /** Returns whether the inner JVM lacks a property that the user has set. */
+    private static boolean isUsers(String name) {
+        if (name.matches(RUNNERS_PROPERTIES + "|" + START_PROPERTIES)) return false;
+        var options = ManagementFactory.getRuntimeMXBean().getInputArguments();
+        return !name.matches(JDK_PROPERTIES) || options.stream().anyMatch(option -> option.startsWith("-D" + name + "="));
     }
 
     /** Ends a test as it has ended inside. */
@@ -127,8 +137,7 @@ record Outcome(Json json) {
         command.addAll(List.of("-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"));
         for (String option : ManagementFactory.getRuntimeMXBean().getInputArguments()) {
             // The port of a debugger could not be reached in there.
-            boolean isOfJdk = option.matches("-D" + JDK_PROPERTIES) && !option.matches("-D(" + RUNNERS_PROPERTIES + ")(=.*)?");
-            if (option.startsWith("-D") ? isOfJdk : !option.contains("jdwp")) command.add(option);
+            if (option.startsWith("-D") ? option.matches("-D(" + START_PROPERTIES + ")=.*") : !option.contains("jdwp")) command.add(option);
         }
         command.addAll(List.of("-cp", String.join(File.pathSeparator, classPath(test))));
         return command;

@@ -6,6 +6,7 @@ import java.io.OutputStream;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.attribute.PosixFilePermissions;
+import java.util.List;
 import java.util.Properties;
 import java.util.function.Predicate;
 
@@ -18,8 +19,8 @@ record UsersProperties(Path file) implements AutoCloseable {
         Path file = Path.of(".labrys-%08x.properties".formatted(test.hashCode()));
         Properties chosen = new Properties();
         System.getProperties().stringPropertyNames().stream().filter(isUsers).forEach(name -> chosen.put(name, System.getProperty(name)));
+        Files.deleteIfExists(file);
         if (!chosen.isEmpty()) {
-            Files.deleteIfExists(file);
             Files.createFile(file, PosixFilePermissions.asFileAttribute(PosixFilePermissions.fromString("rw-------")));
             file.toFile().deleteOnExit();
             try (OutputStream out = Files.newOutputStream(file)) {
@@ -31,14 +32,16 @@ record UsersProperties(Path file) implements AutoCloseable {
 
     /** Sets them in the inner JVM. */
     static void load() throws IOException {
+        if (System.getProperty(FILE_PROPERTY) == null) return;
         Path file = Path.of(System.getProperty(FILE_PROPERTY));
-        if (!Files.exists(file)) return;
+        if (!Files.exists(file)) throw new IOException("labrys: a run does not keep system properties. Repeat the test with its runner");
         try (InputStream in = Files.newInputStream(file)) {
             System.getProperties().load(in);
         }
     }
 
-    String option() { return "-D" + FILE_PROPERTY + "=" + file; }
+    /** Returns the options of the inner JVM. */
+    List<String> options() { return Files.exists(file) ? List.of("-D" + FILE_PROPERTY + "=" + file) : List.of(); }
 
     @Override
     public void close() throws IOException { Files.deleteIfExists(file); }

@@ -84,6 +84,8 @@ impl Recording {
         let Execution { supervision, directory, online_checker, .. } = execution;
         let mut environment: BTreeMap<_, _> = supervision.environment.iter().cloned().insert_all();
         environment.retain(|name, value| is_restored(name) && secrets::mask(value) == *value);
+        // A system property may be a password.
+        environment.retain(|name, value| name != "JAVA_TOOL_OPTIONS" || !value.contains("-D"));
 
         Ok(Recording {
             directory: supervision.here.clone().context("the run has no current directory")?,

@@ -35,7 +35,8 @@ pub(super) fn lend(supervision: &mut Config, config: &TestConfig, system: &Syste
     let pattern = Regex::new(r#"(?:^|[^\w./])((?:/var)?/tmp/[^\s"'`,:;=(){}\[\]<>|&*$\\]+)"#);
     let pattern = pattern.expect("it is valid");
     let found = texts.iter().flat_map(|text| pattern.captures_iter(text));
-    let named: BTreeSet<PathBuf> = found.map(|found| found[1].into()).collect();
+    let named: BTreeSet<PathBuf> =
+        found.map(|found| with_libraries(Path::new(&found[1]))).collect();
     // An overlay must not cover what is mounted, such as the user's directory and hidden results.
     let visible = supervision.visible.clone();
     let has_visible = |path: &Path| visible.iter().any(|other| other.starts_with(path));
@@ -45,5 +46,32 @@ pub(super) fn lend(supervision: &mut Config, config: &TestConfig, system: &Syste
         } else if path.is_dir() && !has_visible(&path) {
             supervision.caches.insert(path.clone(), path);
         }
+    }
+}
+
+/// Returns the whole installation for `PREFIX/bin` or a program in it, which finds its libraries
+/// through `../lib`. Returns any other path unchanged.
+fn with_libraries(path: &Path) -> PathBuf {
+    let programs = path.ancestors().take(2).find(|directory| directory.ends_with("bin"));
+    match programs.and_then(Path::parent) {
+        Some(prefix) if !prefix.ends_with("tmp") && prefix.join("lib").is_dir() => prefix,
+        Some(_) | None => path,
+    }
+    .to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_brings_its_installation() {
+        let directory = tempfile::tempdir().unwrap();
+        let [installed, bare] = ["installed", "bare"].map(|name| directory.path().join(name));
+        std::fs::create_dir_all(installed.join("lib")).unwrap();
+        assert_eq!(with_libraries(&installed.join("bin")), installed);
+        assert_eq!(with_libraries(&installed.join("bin/server")), installed);
+        assert_eq!(with_libraries(&installed.join("data")), installed.join("data"));
+        assert_eq!(with_libraries(&bare.join("bin")), bare.join("bin"));
     }
 }
