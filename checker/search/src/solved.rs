@@ -9,7 +9,7 @@ pub struct Solved {
     pub found: Found,
     /// The search that finished first.
     pub search: Search,
-    /// The work that counts towards a [`Turn`]: configurations entered, or steps tried.
+    /// The work that counts towards a [`crate::Turn`]: configurations entered, or steps tried.
     pub configurations: u64,
     /// The furthest level that was reached.
     pub furthest: u32,
