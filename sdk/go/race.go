@@ -24,7 +24,10 @@ const (
 	watchedStates = 256
 	// The plain search has this many turns for each of the thrifty one, unless that has got further.
 	turnsPerThrifty = 4
-	// The plain search gets help if it needs more moves for each operation. The greedy search needs about as many with ten clients.
+	// While the greedy search is ahead, the plain one gets one of this many turns.
+	turnsPerPlain = 8
+	// The plain search gets help if it needs more moves for each operation. With ten clients of a register it needs 400, and the
+	// greedy one 110.
 	easyMoves = 32
 )
 
@@ -195,7 +198,7 @@ func (race *race) finish(ctx context.Context, part []*entry, current **plain) Ch
 			}
 		}
 		*current = complete
-		if thrifty != nil && (turn%turnsPerThrifty == 0 || turn%2 == 0 && thrifty.furthest.level > complete.furthest.level) {
+		if thrifty != nil && isTurnOf(thrifty, complete, turn) {
 			*current = thrifty
 		}
 		result := race.turn(ctx, *current)
@@ -219,6 +222,18 @@ func (race *race) finish(ctx context.Context, part []*entry, current **plain) Ch
 		}
 	}
 	return Unknown
+}
+
+// isTurnOf returns whether a turn belongs to the thrifty or greedy search, and not to the complete one.
+func isTurnOf(helper, complete *plain, turn int) bool {
+	switch {
+	case helper.furthest.level <= complete.furthest.level:
+		return turn%turnsPerThrifty == 0
+	case helper.thrift == greedy:
+		return turn%turnsPerPlain != 1
+	default:
+		return turn%2 == 0
+	}
 }
 
 func hasTimeouts(part []*entry) bool {
