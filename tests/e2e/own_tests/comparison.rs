@@ -51,7 +51,8 @@ fn tests_that_share_a_cluster_end_as_without_one() {
 fn tests_with_their_own_clusters_end_as_without_them() {
     let sessions: [&[&str]; 5] = [
         &["--cov=test_comparison -W error::DeprecationWarning", "--lf -x"],
-        &["--reruns 1"],
+        // With Debian's plugins, the rerun of a test that hangs has no timeout.
+        &["--reruns 1 --deselect test_comparison.py::test_too_slow"],
         &["-n 2 -s --runxfail"],
         &["--sw", "--sw --deselect test_comparison.py::test_fails"],
         &["-k error --strict-markers -p no:cacheprovider --junitxml=junit.xml"],
