@@ -25,9 +25,11 @@ impl Headway {
     /// Returns `None` unless the history is long, its data type well known, and no crashed
     /// operation matters. The steps of other models may be too slow to spend so many on each level.
     /// With crashed operations, the search that advances steadily is often not the one to refute.
+    /// A state that only grows is the exception: the depth-first search is best at either verdict.
     pub fn for_long_history(model: &dyn Machine, problem: &Problem) -> Option<Headway> {
         let operations = problem.entries.len();
-        if !model.is_well_known() || operations < MIN_OPERATIONS || !problem.groups.is_empty() {
+        let is_long = operations >= MIN_OPERATIONS && problem.groups.is_empty();
+        if !model.is_well_known() || !(is_long || problem.only_grows) {
             return None;
         }
         // Help costs at least a step for each operation, so it cannot pay for a shorter stop.

@@ -8,7 +8,7 @@
 //! - [`problem`] preprocesses a partition. Read it first: it defines *level*, *slot* and *in
 //!   flight*.
 //! - [`solve`] runs each [`Search`] in a lane of the `portfolio`, and is never much slower than
-//!   `wgl`, the algorithm of Porcupine. `rival` is what it knows of a search.
+//!   `wgl`, the algorithm of Porcupine. Each search is a [`Rival`].
 //! - `guided` finds an order by asking the model about operations that share `values`. `merged` and
 //!   `independence` can only refute. All three use the model through an `oracle`.
 //! - `best_first` is the search for models that declare nothing, and for many crashed operations.
@@ -68,8 +68,9 @@ pub use difference::differing;
 pub use found::{Found, Taken};
 pub use independence::{Finding, Independence};
 pub use interval::{Completed, Interval};
-pub use machine::{Call, Influence, Machine, State};
+pub use machine::{Call, Growth, Influence, Machine, State};
 pub use mention::Mention;
 pub use portfolio::solve;
+pub use rival::{Refutation, Rival};
 pub use solved::Solved;
 pub use turn::Turn;

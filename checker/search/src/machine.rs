@@ -90,6 +90,12 @@ pub trait Machine {
         None
     }
 
+    /// Returns what `call` does to a quantity in the state that starts at 0 and never decreases, if
+    /// the model has one.
+    fn growth(&self, _call: &Call) -> Option<Growth> {
+        None
+    }
+
     /// Returns a level that no order of `problem` gets past, if the model can tell one without a
     /// search.
     ///
@@ -116,6 +122,15 @@ pub enum Influence {
     Order,
     /// The later call may observe the earlier one, like a read of the value that was written.
     Observed,
+}
+
+/// What a call does to a quantity that never decreases, such as the total of a counter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Growth {
+    /// It adds this much in every state. Not negative.
+    pub adds: i128,
+    /// It is legal only if the quantity has this value before it.
+    pub finds: Option<i128>,
 }
 
 /// A call with its arguments and its result. The [`Machine`] gives the number its meaning; equal

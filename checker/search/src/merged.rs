@@ -22,7 +22,7 @@
 
 use rustc_hash::FxHashMap;
 
-use crate::budget::{Exhausted, Meter};
+use crate::budget::{Account, Exhausted, Meter};
 use crate::compiled::{REFUSED, StateId};
 use crate::found::{Found, Taken};
 use crate::machine::Machine;
@@ -216,10 +216,20 @@ impl<'p> MergedSearch<'p> {
         }
         Ok(())
     }
+
+    fn bytes(&self) -> usize {
+        let set = self.needs.len() / 8;
+        let merged = size_of::<Merged>() + 2 * set + self.open.len() * size_of::<(OpId, StateId)>();
+        self.oracle.bytes()
+            + self.timeline.bytes()
+            + self.merged.len() * merged
+            + self.open.len() * set
+    }
 }
 
 impl Rival for MergedSearch<'_> {
-    fn run(&mut self, until: u64) -> Result<Option<Found>, Exhausted> {
+    fn run(&mut self, until: u64, account: &mut Account<'_>) -> Result<Option<Found>, Exhausted> {
+        account.set(self.bytes())?;
         while self.work() < until && !self.merged.is_empty() {
             if self.level as usize == self.timeline.completes.len()
                 || self.merged.len() > STATES_LIMIT
@@ -252,14 +262,5 @@ impl Rival for MergedSearch<'_> {
 
     fn furthest(&self) -> u32 {
         self.level
-    }
-
-    fn bytes(&self) -> usize {
-        let set = self.needs.len() / 8;
-        let merged = size_of::<Merged>() + 2 * set + self.open.len() * size_of::<(OpId, StateId)>();
-        self.oracle.bytes()
-            + self.timeline.bytes()
-            + self.merged.len() * merged
-            + self.open.len() * set
     }
 }

@@ -24,12 +24,12 @@
 use std::cell::RefCell;
 
 use crate::algorithm::{Algorithm, Search};
-use crate::budget::{Exhausted, Meter, Pace};
+use crate::budget::{Account, Exhausted, Meter, Pace};
 use crate::found::{Found, Taken};
 use crate::guided::Guided;
 use crate::headway::Headway;
 use crate::independence::{Finding, Independence, find_breach};
-use crate::lane::{self, Lane};
+use crate::lane::{self, Lane, Task};
 use crate::machine::Machine;
 use crate::oracle::RETIRED;
 use crate::problem::Problem;
@@ -345,15 +345,13 @@ impl<'p> Rivals<'p> {
         }
         let search = match search {
             Some(search) => search,
-            None => search.insert(lane::build(*kind, model, problem, meter)?),
+            None => search.insert(lane::build(*kind, Task::whole(model, problem, meter))?),
         };
         while search.work() < due {
             self.last = *kind;
             let before = search.work();
-            let booked = account.set(search.bytes());
+            let found = search.run(due.min(before + WORK_PER_CHECK), account);
             self.peak_bytes = self.peak_bytes.max(meter.held_bytes());
-            booked?;
-            let found = search.run(due.min(before + WORK_PER_CHECK));
             if search.furthest() > record.0 {
                 *record = (search.furthest(), search.work());
             }
@@ -432,7 +430,8 @@ impl<'p> Rivals<'p> {
             }
             // Without the wrong result, which may have misled it.
             let mut search = Guided::new(self.model, self.problem, self.meter, bound).ok()?;
-            match search.run(LOCATING.0 * u64::from(bound) + LOCATING.1).ok()?? {
+            let until = LOCATING.0 * u64::from(bound) + LOCATING.1;
+            match search.run(until, &mut Account::open(self.meter)).ok()?? {
                 Found::Linearization(path) => Some(path),
                 Found::Nothing { .. } | Found::GivenUp(_) => None,
             }

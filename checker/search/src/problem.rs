@@ -96,6 +96,8 @@ pub struct Problem {
     pub slots: usize,
     /// Sorted by first arrival.
     pub groups: Vec<Group>,
+    /// Whether the model declares [`Machine::growth`] for all calls.
+    pub only_grows: bool,
 }
 
 impl Problem {
@@ -202,6 +204,7 @@ impl Problem {
                 u32::try_from(calls.calls.len() - 1).expect("no more calls than intervals")
             }));
         }
+        problem.only_grows = problem.calls.calls.iter().all(|call| model.growth(call).is_some());
         problem.sweep(intervals, &call_of, &mut pace)?;
         problem.find_observers(model, &mut pace)?;
         Ok(problem)

@@ -18,11 +18,12 @@
 //! the level counts at least one more group.
 
 use super::problem::Problem;
-use super::race::{self, Race};
+use super::race;
 use crate::algorithm::{Algorithm, Search};
 use crate::budget::{Account, Meter};
 use crate::depth_first::{CONFIGURATIONS_FOR_LONGER, DepthFirst};
 use crate::found::{Found, Taken};
+use crate::lane::Task;
 use crate::machine::Machine;
 use crate::solved::Solved;
 use crate::turn::Turn;
@@ -45,8 +46,8 @@ pub(crate) fn refine(
     // Upper bound on the reachable level.
     let mut bound = None;
     loop {
-        let race = Race { model, problem, counted: &counted, algorithm, meter };
-        let mut solved = race::run(race, bound, turn.after(configurations));
+        let task = Task { model, problem, meter, counted: &counted, bound };
+        let mut solved = race::run(task, algorithm, turn.after(configurations));
         configurations += solved.configurations;
         peak_bytes = peak_bytes.max(solved.peak_bytes);
         rounds += 1;
@@ -72,6 +73,8 @@ pub(crate) fn refine(
             Found::Nothing { level, .. } if bound.is_none_or(|bound| level < bound) => {
                 bound = Some(level)
             }
+            // The ceilings leave few ways to use them, and each round goes through the history.
+            _ if problem.only_grows && counted.contains(&false) => counted.fill(true),
             _ => count(&mut counted, &overused),
         }
     }
@@ -93,7 +96,7 @@ fn longer(
     for _ in 0..ROUNDS_FOR_LONGER {
         let mut search = DepthFirst::new(model, problem, &counted, level);
         let longest = match search.run(configurations, &mut account) {
-            Some(Found::Nothing { level: reached, longest }) if reached == level => longest,
+            Ok(Some(Found::Nothing { level: reached, longest })) if reached == level => longest,
             _ => return None,
         };
         drop(search);

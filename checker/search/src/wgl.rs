@@ -9,7 +9,7 @@
 //! since a later one would fail in the same way.
 
 use crate::bits::{append, clear, set};
-use crate::budget::{Exhausted, Meter};
+use crate::budget::{Account, Exhausted, Meter};
 use crate::compiled::{REFUSED, StateId};
 use crate::crashed::CrashSets;
 use crate::found::{Found, Taken};
@@ -161,6 +161,15 @@ impl<'p> Wgl<'p> {
         }
         self.at = Frame { link: link.next, ..before };
     }
+
+    fn bytes(&self) -> usize {
+        self.stepper.bytes()
+            + self.memo.bytes()
+            + self.uses.bytes()
+            + size_of_val(&*self.links)
+            + self.stack.capacity() * size_of::<Frame>()
+            + self.longest.capacity() * size_of::<Taken>()
+    }
 }
 
 impl Rival for Wgl<'_> {
@@ -172,16 +181,8 @@ impl Rival for Wgl<'_> {
         self.best.0
     }
 
-    fn bytes(&self) -> usize {
-        self.stepper.bytes()
-            + self.memo.bytes()
-            + self.uses.bytes()
-            + size_of_val(&*self.links)
-            + self.stack.capacity() * size_of::<Frame>()
-            + self.longest.capacity() * size_of::<Taken>()
-    }
-
-    fn run(&mut self, until: u64) -> Result<Option<Found>, Exhausted> {
+    fn run(&mut self, until: u64, account: &mut Account<'_>) -> Result<Option<Found>, Exhausted> {
+        account.set(self.bytes())?;
         loop {
             if self.at.level as usize == self.problem.completes.len() {
                 return Ok(Some(Found::Linearization(std::mem::take(&mut self.longest))));

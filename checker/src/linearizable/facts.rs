@@ -5,7 +5,7 @@ use labrys_search::budget::{Exhausted, Meter};
 use labrys_search::compiled::CallId;
 use labrys_search::domain::{Domain, REFUSED, furthest_level_in};
 use labrys_search::problem::Problem;
-use labrys_search::{Call, Independence, Influence, Mention, State};
+use labrys_search::{Call, Growth, Independence, Influence, Mention, State};
 use rustc_hash::FxHashMap;
 
 use super::erased::Erased;
@@ -73,7 +73,23 @@ impl labrys_search::Machine for Erased<'_> {
             let is_observed = can_observe(self.role(later)?, self.role(crashed)?);
             return Some(if is_observed { Influence::Observed } else { Influence::Nothing });
         }
+        if self.class() == Some(Class::Counter) {
+            let commute = matches!(self.role(later)?, ClassCall::Add(_));
+            return Some(if commute { Influence::Nothing } else { Influence::Observed });
+        }
         Model::influence(self, crashed, later)
+    }
+
+    fn growth(&self, call: &Call) -> Option<Growth> {
+        self.class().filter(|class| *class == Class::Counter)?;
+        let (adds, total) = match self.role(call)? {
+            ClassCall::Add(amount) => (amount, None),
+            ClassCall::Total(total) => (0, Some(total)),
+            ClassCall::AddAndTotal(amount, total) => (amount, Some(total)),
+            _ => return None,
+        };
+        let adds = i128::from(adds);
+        (adds >= 0).then(|| Growth { adds, finds: total.map(|total| i128::from(total) - adds) })
     }
 
     /// Uses a *relaxation*: a cheap analysis that allows more orders than the history does.

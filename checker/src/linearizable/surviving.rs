@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use labrys_search::budget::{Account, Exhausted, Pace};
 use labrys_search::just_in_time::JustInTime;
 use labrys_search::problem::Problem;
-use labrys_search::{Found, Taken};
+use labrys_search::{Found, Rival as _, Taken};
 
 use super::erased::{Call, State};
 use super::explain::{Ending, Explainer};
@@ -217,7 +217,7 @@ impl<'i> Window<'i> {
         let start = Some(self.state.clone());
         let mut search = JustInTime::<W>::new(&model, problem, &counted, start, Some(goal), meter);
         search.resume(WIDTH, |position| self.done.binary_search(&position).is_ok());
-        match search.run(STEPS, &mut Account::open(meter)) {
+        match search.run(STEPS, &mut Account::open(meter))? {
             Some(Found::Nothing { level, .. }) if level == goal => {
                 Ok(Some((search.orders(meter)?, search.is_complete())))
             }

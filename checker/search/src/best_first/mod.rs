@@ -56,7 +56,7 @@ mod moves;
 mod nodes;
 mod window;
 
-use crate::budget::{Exhausted, Meter};
+use crate::budget::{Account, Exhausted, Meter};
 use crate::compiled::{REFUSED, StateId};
 use crate::found::{Found, Taken};
 use crate::machine::Machine;
@@ -224,6 +224,10 @@ impl<'p> BestFirst<'p> {
         }
         Ok(true)
     }
+
+    fn bytes(&self) -> usize {
+        self.stepper.bytes() + self.nodes.bytes() + self.agenda.bytes() + size_of_val(&*self.costly)
+    }
 }
 
 impl Rival for BestFirst<'_> {
@@ -235,11 +239,8 @@ impl Rival for BestFirst<'_> {
         self.best.0.0
     }
 
-    fn bytes(&self) -> usize {
-        self.stepper.bytes() + self.nodes.bytes() + self.agenda.bytes() + size_of_val(&*self.costly)
-    }
-
-    fn run(&mut self, until: u64) -> Result<Option<Found>, Exhausted> {
+    fn run(&mut self, until: u64, account: &mut Account<'_>) -> Result<Option<Found>, Exhausted> {
+        account.set(self.bytes())?;
         while self.work() < until {
             if self.nodes.is_empty() {
                 self.start()?;

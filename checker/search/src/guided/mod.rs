@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use rustc_hash::FxHashSet;
 
-use crate::budget::{Exhausted, Meter};
+use crate::budget::{Account, Exhausted, Meter};
 use crate::compiled::{REFUSED, StateId};
 use crate::found::{Found, Taken};
 use crate::independence::{Independence, Projections};
@@ -202,10 +202,16 @@ impl<'p> Guided<'p> {
     fn is_refuted(&self) -> bool {
         self.independence == Independence::Declared && self.illegal.is_some()
     }
+
+    fn bytes(&self) -> usize {
+        let per_node = 2 * size_of::<(u64, StateId)>() + size_of::<Unfinished>();
+        self.oracle.bytes() + self.prepared.1 + self.tree.bytes() + self.seen.len() * per_node
+    }
 }
 
 impl Rival for Guided<'_> {
-    fn run(&mut self, until: u64) -> Result<Option<Found>, Exhausted> {
+    fn run(&mut self, until: u64, account: &mut Account<'_>) -> Result<Option<Found>, Exhausted> {
+        account.set(self.bytes())?;
         loop {
             if self.furthest.0 as usize == self.tree.timeline.completes.len() {
                 return Ok(Some(Found::Linearization(self.path())));
@@ -236,10 +242,5 @@ impl Rival for Guided<'_> {
 
     fn furthest(&self) -> u32 {
         self.furthest.0
-    }
-
-    fn bytes(&self) -> usize {
-        let per_node = 2 * size_of::<(u64, StateId)>() + size_of::<Unfinished>();
-        self.oracle.bytes() + self.prepared.1 + self.tree.bytes() + self.seen.len() * per_node
     }
 }

@@ -63,6 +63,7 @@ use crate::domain::{Domain, blind_writes};
 use crate::found::{Found, Taken};
 use crate::machine::{Machine, State};
 use crate::problem::{Entry, Problem};
+use crate::rival::Rival;
 
 /// Survivors processed between two budget checks.
 const SURVIVORS_PER_CHECK: usize = 1 << 12;
@@ -158,7 +159,7 @@ pub struct JustInTime<'p, const W: usize> {
     uncounted_arrivals: Vec<u32>,
     goal: u32,
     level: u32,
-    pub furthest: u32,
+    furthest: u32,
     frontier: Vec<Configuration<W>>,
     /// Slots of the operations that the initial frontier already accounts for.
     known: Bits<W>,
@@ -178,7 +179,7 @@ pub struct JustInTime<'p, const W: usize> {
     seen: Antichain<W>,
     survivors: Antichain<W>,
     items: Vec<Item>,
-    pub steps: u64,
+    steps: u64,
     pulse: Pulse,
     next_check: u64,
     next_check_at_work: u64,
@@ -266,7 +267,7 @@ impl<'p, const W: usize> JustInTime<'p, W> {
         self.checkpoint.is_none()
     }
 
-    pub fn bytes(&self) -> usize {
+    fn bytes(&self) -> usize {
         let checkpoint = self.checkpoint.as_ref().map_or(0, |(_, frontier)| frontier.capacity());
         self.compiled.bytes()
             + self.crash_sets.bytes()
@@ -280,38 +281,8 @@ impl<'p, const W: usize> JustInTime<'p, W> {
             + self.options.capacity() * (size_of::<Options<W>>() + 8)
     }
 
-    /// Runs until it has an answer or the budget runs out. Returns `None` after about `steps` more
-    /// steps.
-    pub fn run(&mut self, steps: u64, account: &mut Account<'_>) -> Option<Found> {
-        let until = self.steps.saturating_add(steps);
-        self.pulse.pause();
-        while self.level < self.goal {
-            if self.steps >= until {
-                return None;
-            }
-            match self.advance(account) {
-                Err(exhausted) => return Some(Found::GivenUp(exhausted)),
-                Ok(true) => {}
-                Ok(false) => match self.checkpoint.take() {
-                    None => return Some(self.no_linearization(account.meter())),
-                    Some((level, frontier)) => self.widen(level, frontier),
-                },
-            }
-        }
-        if self.level as usize == self.problem.completes.len() {
-            return Some(
-                self.order(account.meter()).map_or_else(Found::GivenUp, Found::Linearization),
-            );
-        }
-        if let Err(exhausted) = self.arrive(account) {
-            return Some(Found::GivenUp(exhausted));
-        }
-        Some(self.no_linearization(account.meter()))
-    }
-
-    fn no_linearization(&mut self, meter: &Meter<'_>) -> Found {
-        let level = self.level;
-        self.order(meter).map_or_else(Found::GivenUp, |longest| Found::Nothing { level, longest })
+    fn no_linearization(&mut self, meter: &Meter<'_>) -> Result<Found, Exhausted> {
+        Ok(Found::Nothing { level: self.level, longest: self.order(meter)? })
     }
 
     fn order(&mut self, meter: &Meter<'_>) -> Result<Vec<Taken>, Exhausted> {
@@ -491,5 +462,35 @@ impl<'p, const W: usize> JustInTime<'p, W> {
             configuration.done = union(&configuration.done, &pure);
         }
         Ok(())
+    }
+}
+
+impl<const W: usize> Rival for JustInTime<'_, W> {
+    fn run(&mut self, until: u64, account: &mut Account<'_>) -> Result<Option<Found>, Exhausted> {
+        self.pulse.pause();
+        while self.level < self.goal {
+            if self.steps >= until {
+                return Ok(None);
+            }
+            if !self.advance(account)? {
+                match self.checkpoint.take() {
+                    None => return self.no_linearization(account.meter()).map(Some),
+                    Some((level, frontier)) => self.widen(level, frontier),
+                }
+            }
+        }
+        if self.level as usize == self.problem.completes.len() {
+            return Ok(Some(Found::Linearization(self.order(account.meter())?)));
+        }
+        self.arrive(account)?;
+        self.no_linearization(account.meter()).map(Some)
+    }
+
+    fn work(&self) -> u64 {
+        self.steps
+    }
+
+    fn furthest(&self) -> u32 {
+        self.furthest
     }
 }

@@ -2,4 +2,5 @@
 
 mod alone;
 mod counterexamples;
+mod growth;
 mod guarantee;

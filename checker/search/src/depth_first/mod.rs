@@ -73,10 +73,13 @@
 //!
 //! A search has a *target* level, usually the last one. If an operation in flight completes
 //! before the target and can never become legal ([`Machine::is_unreachable`]), the configuration is
-//! not good to the target and is pruned. By the argument above with l = target, a search that
-//! misses its target proves that the target is unreachable. But it may have pruned configurations
-//! that are good to a lower level, so it does not learn the furthest reachable level. To find that
-//! level, [`super::race`] retries with lower targets.
+//! not good to the target and is pruned. So is one whose crashed operations have added more than
+//! such an operation, which is not invoked yet, will find (`ceilings`).
+//!
+//! By the argument above with l = target, a search that misses its target proves that the target is
+//! unreachable. But it may have pruned configurations that are good to a lower level, so it does
+//! not learn the furthest reachable level. To find that level, [`Targeted`] retries with lower
+//! targets.
 //!
 //! # The result of a failed search
 //!
@@ -88,6 +91,11 @@
 //! one with the most non-crashed operations. No rule loses it: swaps preserve the number, taking
 //! pure operations first can only increase it, and crashed operations do not count.
 
+mod ceilings;
+mod targeted;
+
+use self::ceilings::Ceilings;
+pub(crate) use self::targeted::Targeted;
 use super::compiled::{CallId, Compiled, REFUSED, StateId, UNREACHABLE, WORK_PER_STEP};
 use super::crashed::{CrashSetId, CrashSets, UNCOUNTED};
 use super::memo::Memo;
@@ -161,10 +169,11 @@ pub(crate) struct DepthFirst<'p> {
     /// For each group of crashed operations, whether its uses are counted.
     counted: &'p [bool],
     /// Whether the uses of all uncounted groups are limited by a shared total. This is the case if
-    /// the model is not finite.
+    /// the model is not finite, and no ceilings limit them.
     counts_total: bool,
     /// See [`Problem::uncounted_arrivals`].
     uncounted_arrivals: Vec<u32>,
+    ceilings: Option<Ceilings>,
     /// For each call, the last configuration in which it was seen in flight.
     last_seen: Vec<u64>,
     best: Best,
@@ -196,7 +205,9 @@ impl<'p> DepthFirst<'p> {
         target: u32,
     ) -> Self {
         assert_eq!(counted.len(), problem.groups.len());
-        let counts_total = !model.is_finite();
+        let ceilings = Ceilings::of(model, problem, target);
+        let counts_total =
+            !model.is_finite() && !ceilings.as_ref().is_some_and(Ceilings::are_finite);
         let words = problem.slots.div_ceil(64);
         let mut search = DepthFirst {
             problem,
@@ -218,6 +229,7 @@ impl<'p> DepthFirst<'p> {
             counted,
             counts_total,
             uncounted_arrivals: problem.uncounted_arrivals(counted),
+            ceilings,
             last_seen: vec![0; problem.calls.calls.len()],
             best: Best::default(),
             furthest: 0,
@@ -240,20 +252,16 @@ impl<'p> DepthFirst<'p> {
             + self.compiled.bytes()
             + self.crash_sets.bytes()
             + self.memo.bytes()
+            + self.ceilings.as_ref().map_or(0, Ceilings::bytes)
             + self.frames.capacity() * size_of::<Frame>()
             + self.candidates.capacity() * size_of::<Candidate>()
             + self.best.path.capacity() * size_of::<Taken>()
             + self.last_seen.capacity() * size_of::<u64>()
     }
 
-    /// Runs until it has an answer or the budget runs out. Returns `None` if it has entered another
-    /// `configurations` configurations without finishing; it can then be resumed.
-    pub fn run(&mut self, configurations: u64, account: &mut Account<'_>) -> Option<Found> {
-        let until = self.configurations.saturating_add(configurations);
-        self.run_until(until, account).unwrap_or_else(|exhausted| Some(Found::GivenUp(exhausted)))
-    }
-
-    fn run_until(
+    /// Runs until it has an answer or the budget runs out. Returns `None` if it has entered `until`
+    /// configurations in all without finishing; it can then be resumed.
+    pub fn run(
         &mut self,
         until: u64,
         account: &mut Account<'_>,
@@ -505,6 +513,10 @@ impl<'p> DepthFirst<'p> {
             if is_used_up || self.last_seen[call as usize] == self.configurations {
                 continue;
             }
+            if self.ceilings.as_ref().is_some_and(|limit| !limit.admits(number, self.level)) {
+                self.has_pruned = true;
+                continue;
+            }
             match self.useful_step(before, call) {
                 Some(next_state)
                     if next_state != self.state && self.enables_something(next_state) =>
@@ -561,6 +573,7 @@ impl<'p> DepthFirst<'p> {
     /// Updates the level, the slots and the crash set for a step. The caller updates the model's
     /// state.
     fn take(&mut self, taken: Taken) {
+        self.ceilings.iter_mut().for_each(|ceilings| ceilings.take(taken));
         match taken {
             Taken::Crashed(group) if self.counted[group as usize] => {
                 self.used = self.crash_sets.with_one_more(self.used, group);
@@ -601,6 +614,7 @@ impl<'p> DepthFirst<'p> {
 
     /// Undoes [`DepthFirst::take`], except for the crash set.
     fn undo(&mut self, taken: Taken, level_before: u32) {
+        self.ceilings.iter_mut().for_each(|ceilings| ceilings.undo(taken));
         let Taken::Entry(entry) = taken else { return };
         while self.level > level_before {
             for arrived in self.problem.arriving(self.level) {
