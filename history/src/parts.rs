@@ -85,6 +85,11 @@ impl<T> Part<T> {
         Part { items, next }
     }
 
+    /// Returns the same part with other items.
+    pub(crate) fn with_items<U>(self, items: U) -> Part<U> {
+        Part { items, next: self.next }
+    }
+
     fn at(self, base: usize) -> Parsed<T> {
         let result = match self.next {
             Next::Item(_) | Next::End => Ok(()),

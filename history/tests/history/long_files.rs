@@ -191,3 +191,49 @@ fn a_long_compressed_file_is_not_taken_for_text() {
     let read = read_history(&file, &ReadOptions::default()).unwrap();
     assert_eq!(read.history.events().len(), 6_000);
 }
+
+/// Returns a header, and rows that write their number. They fill several windows.
+fn long_table() -> Vec<String> {
+    let row = |number: u64| {
+        let (start, end) = (10 * number, 10 * number + 5);
+        format!("3,write,{number},{start},{end},{}", "é".repeat(60))
+    };
+    let header = "client,op,value,start,end,node".to_owned();
+    std::iter::once(header).chain((0..OPERATIONS).map(row)).collect()
+}
+
+#[test]
+fn a_long_table_has_all_its_rows_however_its_lines_break() {
+    let plain = long_table();
+    // Most line breaks of the later rows are then inside a cell.
+    let quoted = |row: &String| row.replace(&"é".repeat(60), &format!("\"{}\"", "é\n".repeat(40)));
+    let with_breaks = [&plain[..9_000], &plain[9_000..].iter().map(quoted).collect::<Vec<_>>()];
+    for rows in [plain.clone(), with_breaks.concat()] {
+        for between in ["\n", "\r\n", "\n\n,,,,,\n"] {
+            for end in ["", between] {
+                let report = read_as(&(rows.join(between) + end), Format::Csv).unwrap();
+                let written = report.history.events().iter().step_by(2);
+                assert!(
+                    written.map(|event| event.value.as_int().unwrap() as u64).eq(0..OPERATIONS)
+                );
+                assert_eq!(report.warnings.len(), usize::from(end.is_empty()), "{between:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_first_error_of_a_long_table_is_reported_although_its_cause_is_far_before() {
+    let mut rows = long_table();
+    rows[2] = "3,write,TRUE,10,15,n1".to_owned();
+    for (wrong, row) in [
+        (19_000, "3,write"),
+        (17_000, "3,write,1.0,169990,169995,n1"),
+        (16_999, "3,write,1,169980,169985,n1,n2"),
+        (12_345, "3,write,[true],123440,123445,n1"),
+        (6_789, "client,op,value,start,end,node"),
+    ] {
+        rows[wrong] = row.to_owned();
+        assert_eq!(line_of_error(&rows.join("\n"), Format::Csv), wrong as u64 + 1, "{row}");
+    }
+}
