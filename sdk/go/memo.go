@@ -131,6 +131,14 @@ func (memo *memo) resize(size int) {
 	}
 }
 
+// forget removes all configurations.
+func (memo *memo) forget() {
+	for _, known := range memo.configurations {
+		*memo.bucket(known.hash) = 0
+	}
+	memo.configurations, memo.keys, memo.watchedFirst = memo.configurations[:0], memo.keys[:0], 0
+}
+
 // isIntact returns whether the watched states still have the contents with which they were inserted.
 func (memo *memo) isIntact() bool {
 	for _, watched := range memo.watched {

@@ -33,6 +33,8 @@ type plain struct {
 	memo memo
 	// The first configuration with the highest level, and the operation that led to it.
 	furthest frame
+	// The level at which a greedy search last emptied its memo.
+	forgotAt int32
 }
 
 // link is an operation in a circular list of those that are not linearized, in order of call.
@@ -48,9 +50,14 @@ type link struct {
 	isLinearized bool
 	// Whether a thrifty search takes it for a timeout.
 	isTimeout bool
+	// Whether a greedy search has seen it change a state. It then takes it for a write, and until then for a read.
+	isWrite bool
 }
 
 const thriftyWindow = 16
+
+// levelsInMemo is how far a greedy search gets before it empties its memo, which then stays in the CPU's cache. It rarely goes back far.
+const levelsInMemo = 1024
 
 // head is the link that begins and ends the list. It is no operation, and never arrives.
 const head = 0
@@ -114,7 +121,11 @@ func newPlain(model *Model, part []*entry, watched, thrift int) *plain {
 	}
 
 	search := &plain{model: model, thrift: thrift, links: links, returns: returns, stack: make([]frame, 0, len(ops)), key: make([]uint64, 1+(slots+63)/64)}
-	search.memo = newMemo(model, len(search.key), len(links), watched)
+	capacity := len(links)
+	if thrift == greedy && capacity > levelsInMemo {
+		capacity = levelsInMemo
+	}
+	search.memo = newMemo(model, len(search.key), capacity, watched)
 	initial, _ := search.memo.insert(search.key, model.Init())
 	search.at, search.furthest = frame{state: initial}, frame{link: head, state: initial}
 	search.begin()
@@ -140,14 +151,17 @@ func (search *plain) run(ctx context.Context, moves int) CheckResult {
 			return Illegal
 		case link.arrival > at.level:
 			search.undo()
-		case !search.links[link.twin].isLinearized || search.isPostponed(at.link) != (at.stage == atTimeouts):
+		case !search.links[link.twin].isLinearized || !search.belongsToStage(at.link):
 			search.moveOn()
 		default:
 			isPossible, next := search.model.StepContext(ctx, at.state, link.op.Input, link.op.Output)
 			if hasEnded(done) {
 				return Unknown
 			}
-			if !isPossible || at.stage == atReads && !search.memo.equal(at.state, next) {
+			if !isPossible {
+				search.moveOn()
+			} else if at.stage == atReads && !search.memo.equal(at.state, next) {
+				link.isWrite = true
 				search.moveOn()
 			} else if at.members = search.model.members(next); at.members == nil {
 				search.take(next)
@@ -172,6 +186,14 @@ func (search *plain) moveOn() {
 	} else {
 		at.link = search.links[at.link].next
 	}
+}
+
+// belongsToStage returns whether an operation is tried in the current stage.
+func (search *plain) belongsToStage(link int32) bool {
+	if search.thrift == greedy {
+		return search.links[link].isWrite != (search.at.stage == atReads)
+	}
+	return search.isPostponed(link) == (search.at.stage == atTimeouts)
 }
 
 // isPostponed returns whether an operation is a timeout, and some other operation is still due before the timeouts.
@@ -206,6 +228,10 @@ func (search *plain) take(state any) {
 	}
 	if at.level > search.furthest.level {
 		search.furthest = *at
+		if search.thrift == greedy && at.level > search.forgotAt+levelsInMemo {
+			search.memo.forget()
+			search.forgotAt = at.level
+		}
 	}
 	search.begin()
 }

@@ -14,6 +14,8 @@ const (
 	// The time for which the plain searches run alone. A step for `labrys` crosses a socket, which pays off only on hard histories.
 	headStart             = 50 * time.Millisecond
 	headStartPerOperation = 10 * time.Microsecond
+	// About the time that `labrys` needs for each operation of an easy history.
+	programPerOperation = 20 * time.Microsecond
 	// The moves of a search before it lets the others run.
 	movesPerTurn = 4096
 	// On a single core, the time that `labrys` gets for each turn. A turn of a simple model takes about a quarter of it.
@@ -33,11 +35,12 @@ const (
 
 // race is what the plain searches of one check share.
 type race struct {
-	// The number that all searches hold. It comes first, to be aligned for atomic access.
-	configurations int64
-	task           task
-	model          Model
-	outcomes       chan outcome
+	// The number that all searches hold, and the sum of the levels reached in all partitions. They come first, to be aligned for atomic
+	// access.
+	configurations, levels int64
+	task                   task
+	model                  Model
+	outcomes               chan outcome
 	// Closed when `labrys` joins. From then on a search needs a place in cores for each turn, which leaves a core to answer `labrys`.
 	joined chan struct{}
 	// Closed when `labrys` has ended.
@@ -67,7 +70,7 @@ func (task task) decide() (verdict, error) {
 	for part := range task.parts {
 		go race.search(ctx, part)
 	}
-	timer := time.NewTimer(task.headStart())
+	began, timer := time.Now(), time.NewTimer(task.headStart())
 	defer timer.Stop()
 
 	unknown := verdict{result: Unknown, text: "The check ran out of time.", orders: make([][]*entry, len(task.parts))}
@@ -80,6 +83,10 @@ func (task task) decide() (verdict, error) {
 		case <-ctx.Done():
 			return unknown, nil
 		case <-timer.C:
+			if delay := race.postponement(time.Since(began)); delay > 0 {
+				timer.Reset(delay)
+				continue
+			}
 			if _, err := exec.LookPath("labrys"); err != nil {
 				unknown.text += " Installing the program `labrys` in PATH would help: it decides many hard histories at once."
 				continue
@@ -133,6 +140,15 @@ func (task task) headStart() time.Duration {
 	return delay
 }
 
+// postponement returns how much longer `labrys` waits, because the searches have been faster so far than it could be.
+func (race *race) postponement(elapsed time.Duration) time.Duration {
+	delay := time.Duration(atomic.LoadInt64(&race.levels))*programPerOperation - elapsed
+	if most := time.Until(race.task.deadline)/2 - elapsed; delay > most {
+		return most
+	}
+	return delay
+}
+
 func newRace(task task) *race {
 	cores := runtime.GOMAXPROCS(0)
 	if cores > 1 {
@@ -181,7 +197,7 @@ func (race *race) search(ctx context.Context, part int) {
 // finish gives turns to the plain search and to thrifty ones until there is a verdict, ctx ends, or they must leave the memory to
 // `labrys`. It keeps the search that ran last in current.
 func (race *race) finish(ctx context.Context, part []*entry, current **plain) CheckResult {
-	var held int64
+	var held, level int64
 	defer func() { atomic.AddInt64(&race.configurations, -held) }()
 	start := func(thrift int) *plain {
 		return newPlain(&race.model, part, 2+watchedStates/len(race.task.parts), thrift)
@@ -208,6 +224,10 @@ func (race *race) finish(ctx context.Context, part []*entry, current **plain) Ch
 			}
 		} else if result != Unknown {
 			return result
+		}
+		if gained := int64((*current).furthest.level) - level; gained > 0 {
+			level += gained
+			atomic.AddInt64(&race.levels, gained)
 		}
 		added := int64(len(complete.memo.configurations)) - held
 		if thrifty != nil {
