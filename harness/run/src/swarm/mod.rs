@@ -10,31 +10,32 @@
 //! [`randomize`] is a pure function. Each option has its own random stream, so setting one option
 //! changes only those that depend on it.
 
+mod kinds;
 mod lasting;
 mod latency;
 mod style;
+mod system_options;
 pub mod tables;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use labrys_catalog::description::{Choice, ClientKind, Description};
+use labrys_catalog::description::{ClientKind, Description};
 use labrys_checker::is_path;
 use labrys_config::{
-    ClockMechanism, Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestOptions,
-    is_valid_consistency, merge_options, milliseconds, name_of, tolerated_families,
+    Concurrency, InboundCut, MIN_THREADS_FOR_TWO_WRITERS, TestOptions, is_valid_consistency,
+    name_of,
 };
-use labrys_faults::plan::{FaultKind, HANDOVERS, MINIMUM_INTERVAL_MS, TRIAL, Window};
+use labrys_faults::plan::{FaultKind, Window};
 use labrys_faults::types::{DiskKind, Family};
 use labrys_seed::{Rng, Seed};
 use labrys_sort::SharedSort as _;
 use labrys_workloads::parts::{Division, SHORT_RUN};
-use labrys_workloads::{Sensitivity, lease, lock, register, watch};
+use labrys_workloads::{Sensitivity, lease, register, watch};
 use rand::RngExt as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
 pub use self::style::Style;
-use self::tables::LeaseFaults;
 
 /// Command-line names of the options that the swarm sets, and of those whose defaults depend on
 /// them.
@@ -115,11 +116,6 @@ fn sensitivity_of(workload: &str) -> Sensitivity {
     labrys_workloads::entry(workload).map_or(Sensitivity::Other, |entry| entry.sensitivity)
 }
 
-/// Returns whether the user set the system option named in `option` (`NAME=VALUE`).
-fn is_given(given: &TestOptions, option: &str) -> bool {
-    given.option.iter().flatten().any(|other| name_of(other) == name_of(option))
-}
-
 /// Returns the name by which a description's `unless` refers to this liveness check.
 fn liveness_check(inbound_cut: InboundCut) -> &'static str {
     match inbound_cut {
@@ -127,14 +123,6 @@ fn liveness_check(inbound_cut: InboundCut) -> &'static str {
         InboundCut::Leader => "inbound-cut-leader",
         InboundCut::Follower => "inbound-cut-follower",
         InboundCut::Removed => "inbound-cut-removed",
-    }
-}
-
-/// Picks a choice with probability proportional to its weight.
-fn weighted<T: Copy>(choices: &[(u32, T)], rng: &mut Rng) -> T {
-    match choices.choose_weighted(rng, |(weight, _)| *weight) {
-        Ok((_, choice)) => *choice,
-        Err(error) => unreachable!("every table has a row with a weight: {error}"),
     }
 }
 
@@ -338,7 +326,7 @@ impl<'a> Swarm<'a> {
         let spares = self.given.spare_nodes.unwrap_or(0);
         let machines =
             machines.filter(|count| *count > 0).map(|count| count.saturating_sub(spares));
-        let drawn = if self.has_one_fault_at_a_time() {
+        let drawn = if self.has_one_fault_at_a_time() || self.has_long_pauses() {
             tables::NODES_FOR_TRIALS
         } else {
             self.pick("nodes", tables::NODES)
@@ -356,6 +344,8 @@ impl<'a> Swarm<'a> {
         // Further clients find races, but nothing that one fault at a time is meant to find.
         let (drawn, keys) = if self.has_one_fault_at_a_time() {
             (least, 1)
+        } else if self.has_long_pauses() {
+            (least, tables::KEYS_FOR_LONG_PAUSES)
         } else {
             let threads = self.pick("threads-per-key", tables::THREADS_PER_KEY_AND_NODE);
             (for_each_node(threads), self.pick("key-count", tables::KEYS))
@@ -492,198 +482,6 @@ impl<'a> Swarm<'a> {
         (!cuts.is_empty()).then(|| self.pick("inbound-cut", &cuts))
     }
 
-    /// Picks fault kinds: random ones, and those that the run's workload and the system's roles
-    /// call for.
-    fn nemesis(
-        &self,
-        nodes: usize,
-        workload: Option<&str>,
-        mut excluded: BTreeSet<&str>,
-        time_limit: Option<Duration>,
-    ) -> Vec<String> {
-        if self.has_handovers {
-            return vec![HANDOVERS.to_owned()];
-        }
-        if workload == Some(watch::NAME) {
-            excluded.extend(COMPACTING);
-        }
-        let is_possible =
-            |name: &str| self.has_kind(name, nodes) && !excluded.contains(FaultKind::name_in(name));
-        let has_leases = workload == Some(lease::NAME);
-        let may_be_long = nodes > 2 && self.given.require_effect.is_none() && !self.has_interval();
-        let conditional = self
-            .conditional_kinds(workload)
-            .filter(|name| !excluded.contains(FaultKind::name_in(name)));
-        let mut kinds: Vec<String> = if self.has_only_trials() {
-            // A step that lasts for good belongs at the end, where its kind with the prefix is.
-            let names: Vec<&str> = conditional.collect();
-            let is_in_trial = |name: &str| {
-                names.iter().any(|other| *other != name && FaultKind::name_in(other) == name)
-            };
-            let names = names.iter().filter(|name| !is_in_trial(name));
-            names.map(|name| name.trim_start_matches(TRIAL).to_owned()).collect()
-        } else if let Some(time_limit) = time_limit
-            && may_be_long
-            && self.has_family(Family::Partition)
-            && is_possible("partition:one")
-            && self.pick("long partition", tables::LONG_PARTITION)
-        {
-            let interval_ms = (time_limit / 2).as_millis().max(MINIMUM_INTERVAL_MS.into());
-            let trials = self.trials(tables::TRIALS_AFTER_LONG_PARTITION, &is_possible);
-            [format!("partition:one={interval_ms}ms")].into_iter().chain(trials).collect()
-        } else if has_leases && let Some(kinds) = self.kinds_for_leases(&is_possible) {
-            kinds
-        } else {
-            let random = self.random_kinds(is_possible).into_iter();
-            let restarts =
-                if self.description.has_data_directory() { tables::FINAL_RESTARTS } else { &[] };
-            random
-                .chain(self.trials(restarts, &is_possible).take(1))
-                .chain(conditional.map(str::to_owned))
-                .collect()
-        };
-        let mut further: Vec<(Family, String)> = Vec::new();
-        let has_ttls = has_leases || workload == Some(lock::NAME);
-        if has_ttls && !self.has_own_clock() {
-            further
-                .extend(tables::CLOCK_KINDS_FOR_TTLS.map(|name| (Family::Clock, name.to_owned())));
-        }
-        // The other kinds target leaders and the largest groups, and so may never hit a gateway or
-        // a coordinator.
-        if self.description.roles.len() > 1 {
-            further.extend(self.description.roles.keys().map(|role| {
-                let family = self.pick(&format!("kind for {role}"), tables::KINDS_FOR_ROLES);
-                (family, format!("{family}:one of {role}"))
-            }));
-        }
-        for (family, name) in further {
-            if self.has_family(family) && is_possible(&name) && !kinds.contains(&name) {
-                kinds.push(name);
-            }
-        }
-        kinds.extend(self.own_kinds());
-        if self.has_only_trials() {
-            kinds = self.list_of_trials(kinds, &is_possible);
-        } else {
-            self.add_message_kinds(&mut kinds);
-        }
-        if kinds.is_empty() { vec!["none".to_owned()] } else { kinds }
-    }
-
-    /// Returns the kinds of a `lease` run, unless it has random ones.
-    fn kinds_for_leases(&self, is_possible: &impl Fn(&str) -> bool) -> Option<Vec<String>> {
-        if self.given.require_effect.is_some()
-            || !tables::KINDS_FOR_LEASES.iter().all(|name| is_possible(name))
-        {
-            return None;
-        }
-        match self.pick("kinds for leases", tables::LEASE_FAULTS) {
-            LeaseFaults::LongPauses if !self.has_interval() => {
-                let failover_ms = milliseconds(self.failover_time(&self.system_options().0));
-                let interval_ms = lease::max_ttl_ms(failover_ms).saturating_add(failover_ms);
-                Some(vec![format!("{}={interval_ms}ms", tables::PAUSE_FOR_LEASES)])
-            }
-            LeaseFaults::LongPauses | LeaseFaults::OfLeader => {
-                Some(tables::KINDS_FOR_LEASES.iter().map(|name| (*name).to_owned()).collect())
-            }
-            LeaseFaults::Random => None,
-        }
-    }
-
-    /// Returns the user's own faults and commands that belong in default runs, as far as this
-    /// testbed and this machine have what they need.
-    fn own_kinds(&self) -> Vec<String> {
-        let is_possible = |name: &String| {
-            // A malformed name is reported with the configuration.
-            let family = name.parse::<FaultKind>().ok().and_then(|kind| kind.family());
-            family.is_none_or(|family| {
-                self.given.capabilities().can_inject(family)
-                    && !self.machine.missing.contains(&family)
-            })
-        };
-        let faults = self.given.own_faults.iter().flat_map(|faults| &faults.0);
-        let faults = faults
-            .filter(|(_, fault)| fault.by_default && fault.needs.iter().flatten().all(is_possible));
-        let commands = self.given.commands.iter().flat_map(|commands| commands.default_names());
-        faults.map(|(name, _)| name.as_str()).chain(commands).map(str::to_owned).collect()
-    }
-
-    /// Picks the kinds that do not depend on the families which the description lists.
-    fn conditional_kinds(&self, workload: Option<&str>) -> impl Iterator<Item = &'static str> {
-        let testbed = self.given.capabilities();
-        let steps_clocks =
-            testbed.has_virtual_time && !self.description.relies_on_clocks && !self.has_own_clock();
-        let upgrades = self.description.upgrade_to.is_some() && testbed.is_local;
-        let may_have_jobs = self.description.is_service() && workload != Some(register::NAME);
-        let steps = if may_have_jobs { tables::SERVICE_CLOCK_STEPS } else { tables::CLOCK_STEPS };
-        let upgrade = (upgrades && self.pick("upgrade", tables::UPGRADES)).then_some("upgrade");
-        let step = if steps_clocks { self.pick("clock-step", steps) } else { &[] };
-        step.iter().copied().chain(upgrade)
-    }
-
-    /// Returns the kinds of a run that has only trials. Its time is short, so even seeds take turns
-    /// in which rows of the table come first, and which of the kinds that the run `calls_for`.
-    fn list_of_trials(
-        &self,
-        mut calls_for: Vec<String>,
-        is_possible: &impl Fn(&str) -> bool,
-    ) -> Vec<String> {
-        let turn = (self.turn / 2).wrapping_sub(1) as usize;
-        let mut rows = tables::OTHER_TRIALS;
-        rows.rotate_left(turn % tables::OTHER_TRIALS.len());
-        let start = turn.wrapping_mul(tables::CALLED_FOR_FIRST).checked_rem(calls_for.len());
-        calls_for.rotate_left(start.unwrap_or(0));
-        let mut called_for = calls_for.iter().map(|name| format!("{TRIAL}{name}"));
-        let mut kinds: Vec<String> = called_for.by_ref().take(tables::CALLED_FOR_FIRST).collect();
-        kinds.extend(rows.into_iter().flat_map(|row| self.trials(row, is_possible)));
-        kinds.extend(called_for);
-        kinds.extend(self.trials(tables::TRIALS_AT_POINTS, is_possible));
-        kinds
-    }
-
-    /// Returns the kinds of `table` that the run can have, as kinds of trials.
-    fn trials(
-        &self,
-        table: &[(Family, &str)],
-        is_possible: &impl Fn(&str) -> bool,
-    ) -> impl Iterator<Item = String> {
-        let possible = table.iter().filter(|(of, name)| self.has_family(*of) && is_possible(name));
-        possible.map(|(_, name)| format!("{TRIAL}{name}"))
-    }
-
-    fn add_message_kinds(&self, kinds: &mut Vec<String>) {
-        let is_favoured = self.pick("messages", tables::FAVOURS_MESSAGES);
-        let is_service = self.description.is_service();
-        if !self.given.capabilities().sees_messages
-            || self.description.roles.len() < 2
-            || !(is_favoured || is_service)
-        {
-            return;
-        }
-        if is_favoured && is_service && self.given.require_effect.is_none() {
-            kinds.clear();
-        }
-        kinds.extend(tables::MESSAGE_KINDS.map(str::to_owned));
-    }
-
-    /// Picks fault kinds from a random subset of the families.
-    fn random_kinds(&self, is_possible: impl Fn(&str) -> bool) -> Vec<String> {
-        let mut offered = Vec::new();
-        for &(family, percent, kinds) in tables::KINDS.iter().chain(tables::FURTHER_KINDS) {
-            let is_drawn =
-                self.stratified(&format!("with {}", kinds[0].1), 100) < u64::from(percent);
-            let mut kinds = kinds.to_vec();
-            kinds.retain(|(_, name)| self.has_family(family) && is_possible(name));
-            let is_chosen = self.is_required(family) || is_drawn;
-            if !kinds.is_empty() {
-                offered.push((is_chosen, self.some_of(family, kinds)));
-            }
-        }
-        let has_chosen = offered.iter().any(|(is_chosen, _)| *is_chosen);
-        let chosen = offered.into_iter().filter(|(is_chosen, _)| *is_chosen || !has_chosen);
-        chosen.flat_map(|(_, kinds)| kinds).collect()
-    }
-
     /// Returns whether the nodes keep files on disks that can inject faults.
     fn has_disks(&self) -> bool {
         self.description.has_data_directory()
@@ -740,77 +538,6 @@ impl<'a> Swarm<'a> {
         // A kind that needs more nodes generates no faults.
         let window = Window { node_count: nodes, duration_ms: 1_000 };
         !kind.generate(&mut Seed(0).rng(), window).is_empty()
-    }
-
-    fn some_of(&self, family: Family, mut kinds: Vec<(u32, &str)>) -> Vec<String> {
-        let mut rng = self.rng(&format!("kinds of {family}"));
-        let how_many = weighted(tables::KINDS_PER_ROW, &mut rng).min(kinds.len());
-        let mut chosen = Vec::new();
-        for _ in 0..how_many {
-            let name = weighted(&kinds, &mut rng);
-            kinds.retain(|(_, other)| *other != name);
-            chosen.push(name.to_owned());
-        }
-        chosen
-    }
-
-    /// Returns the features of the run that the user chose: fault kinds, the liveness check and the
-    /// testbed. They have the names that `unless` uses in a description.
-    fn features(&self) -> BTreeSet<&str> {
-        let mut names: BTreeSet<&str> =
-            self.given.nemesis.iter().flatten().map(|entry| FaultKind::name_in(entry)).collect();
-        if names.contains("all") {
-            names.extend(tolerated_families().map(|name| -> &str { name }));
-        }
-        if self.has_handovers {
-            names.extend(tables::KINDS_OF_HANDOVERS);
-        }
-        // Under libfaketime, the clock jumps slightly whenever its rate changes, so using it counts
-        // as choosing `clock-jump`.
-        if self.given.clock_by == Some(ClockMechanism::Libfaketime) {
-            names.insert("clock-jump");
-        }
-        names.extend(self.given.inbound_cut.map(liveness_check));
-        names.insert(self.given.testbed.unwrap_or_default().name());
-        names
-    }
-
-    /// Picks a value for each system option that has a `draw` list. Also returns the features that
-    /// must not be combined with the picked values or with those that the user set.
-    fn system_options(&self) -> (Vec<String>, BTreeSet<&'a str>) {
-        let given = self.given.option.clone().unwrap_or_default();
-        let run = self.features();
-        let is_possible = |option: &String| given.contains(option) || !is_given(self.given, option);
-        let is_allowed = |choice: &&Choice| {
-            // An explicit fault list is not inspected here, so if there is one, any value with an
-            // `unless` is ruled out.
-            let is_known = self.given.faults.is_none() || choice.unless.is_empty();
-            is_known
-                && !choice.unless.iter().any(|name| run.contains(name.as_str()))
-                && choice.with.iter().all(is_possible)
-        };
-        let mut needed = Vec::new();
-        let mut drawn = Vec::new();
-        let mut excluded = BTreeSet::new();
-        for (name, option) in &self.description.options {
-            let choices: Vec<&Choice> = option.draw.iter().filter(is_allowed).collect();
-            // An attached cluster is already configured.
-            let is_free = !is_given(self.given, name) && self.given.capabilities().starts_nodes;
-            let index = self.stratified(&format!("option {name}"), choices.len() as u64);
-            let chosen = if is_free { choices.get(index as usize).copied() } else { None };
-            let of_user = option
-                .draw
-                .iter()
-                .filter(|choice| given.contains(&format!("{name}={}", choice.value)));
-            excluded.extend(
-                of_user.chain(chosen).flat_map(|choice| &choice.unless).map(String::as_str),
-            );
-            if let Some(choice) = chosen {
-                drawn.push(format!("{name}={}", choice.value));
-                needed.extend(choice.with.iter().cloned());
-            }
-        }
-        (merge_options(Some(needed), Some(drawn)).unwrap_or_default(), excluded)
     }
 }
 

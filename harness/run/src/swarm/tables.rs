@@ -142,6 +142,9 @@ pub const LEASE_FAULTS: &[(u32, LeaseFaults)] =
 /// See [`LeaseFaults::LongPauses`].
 pub const PAUSE_FOR_LEASES: &str = "pause:leader";
 
+/// The keys of such a run. Each has one lease at a time, which a pause may find at the right age.
+pub const KEYS_FOR_LONG_PAUSES: usize = 3;
+
 /// See [`LeaseFaults::OfLeader`].
 pub const KINDS_FOR_LEASES: &[&str] = &[PAUSE_FOR_LEASES, "partition:leader"];
 
@@ -200,8 +203,8 @@ pub const NEEDS_OF_HANDOVERS: &[(Family, &str)] = &[
     (Family::Disk, "disk-slow"),
 ];
 
-/// The cluster size of a run with trials or handovers. A larger cluster has the same I/O points,
-/// and needs more faults to lose its majority.
+/// The cluster size of a run with trials, handovers or long pauses. A larger cluster has the same
+/// I/O points and one leader too, and needs more faults to lose its majority.
 pub const NODES_FOR_TRIALS: usize = 3;
 
 /// Whether a run upgrades a system that names another version.
