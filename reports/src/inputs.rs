@@ -1,7 +1,10 @@
 //! The inputs of a report.
 
+use std::collections::BTreeMap;
+
 use labrys_checker::verdict::Verdict;
 use labrys_history::History;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cause::Cause;
@@ -77,4 +80,20 @@ pub struct NodeLog {
     pub path: String,
     /// The file's contents.
     pub text: String,
+    /// When its lines arrived, in order. Empty if Labrys did not follow the file.
+    pub arrivals: Vec<Arrival>,
 }
+
+/// The lines that one look at a log has found to be new.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Arrival {
+    /// The number of lines in the log at that time.
+    pub lines: u64,
+    /// The time of the look before, if there was one.
+    pub after_unix_us: Option<i64>,
+    /// The time of this look.
+    pub by_unix_us: i64,
+}
+
+/// The arrivals of the logs of a run, by their path in `nodes/`.
+pub type Arrivals = BTreeMap<String, Vec<Arrival>>;

@@ -57,6 +57,6 @@ mod violation_summary;
 mod violations;
 
 pub use describe::wrapped;
-pub use inputs::{Inputs, NodeLog, RunDescription};
+pub use inputs::{Arrival, Arrivals, Inputs, NodeLog, RunDescription};
 pub use surviving::linearizations;
 pub use violation_summary::ViolationSummary;

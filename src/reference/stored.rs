@@ -9,6 +9,7 @@ use labrys_checker::verdict::Verdict;
 use labrys_config::TestOptions;
 use labrys_faults::types::InjectedFault;
 use labrys_import::{FollowUp, Writer};
+use labrys_reports::Arrivals;
 use labrys_reports::cause::Cause;
 use labrys_reports::ci::Suite;
 use labrys_reports::runs::RunSummary;
@@ -20,7 +21,7 @@ use serde_json::Value;
 
 /// The files of a run directory that have no version of their own.
 type RunFiles = (Writer, TestOptions, CheckSpec, InjectedFault, Recording, Reported, FollowUp);
-type Reported = (Story, Cause, Suite, RunSummary);
+type Reported = (Story, Cause, Suite, RunSummary, Arrivals);
 
 /// Keywords of JSON Schema that only explain.
 const REMARKS: [&str; 5] = ["$defs", "$schema", "description", "examples", "title"];

@@ -2,7 +2,10 @@
 
 use std::fs;
 
+use labrys_prerequisites::requires;
+
 use crate::common::{run, verdict};
+use crate::ssh::Machines;
 
 #[test]
 fn every_third_default_run_of_the_store_has_many_leaders_and_says_so() {
@@ -17,4 +20,25 @@ fn every_third_default_run_of_the_store_has_many_leaders_and_says_so() {
     for family in ["partition", "network", "disk", "power-cut"] {
         assert!(schedule.contains(&format!(r#""kind":"{family}""#)), "no {family}: {schedule}");
     }
+}
+
+#[requires("root", "sshd")]
+#[test]
+#[ignore = "slow: half a minute on three ssh machines"]
+fn handovers_change_the_leader_on_other_machines_and_leave_nothing_behind() {
+    let machines = Machines::three();
+    let test = "test --testbed ssh --hosts hosts.toml --seed 3 --time-limit 30s \
+        --option election-timeout-ms=300";
+    machines.run(test).expect_code(0).expect_words(&["(handovers from leader to leader)"]);
+    let read = |file: &str| machines.read(&format!("labrys-runs/latest/{file}"));
+    let verdict: serde_json::Value = serde_json::from_str(&read("verdict.json")).unwrap();
+    assert!(verdict["coverage"]["leader_changes"].as_u64() >= Some(5), "{}", verdict["coverage"]);
+    let arrivals: labrys_reports::Arrivals =
+        serde_json::from_str(&read("internal/arrivals.json")).unwrap();
+    for (log, arrivals) in &arrivals {
+        let lines = read(&format!("nodes/{log}")).lines().count() as u64;
+        assert!(arrivals.last().is_some_and(|last| last.lines <= lines), "{log}: {arrivals:?}");
+    }
+    assert_eq!(arrivals.len(), 3);
+    machines.expect_clean("handovers");
 }

@@ -68,7 +68,7 @@ impl Format {
     /// Returns the version that this Labrys writes.
     pub const fn version(self) -> u32 {
         match self {
-            Format::Run => 8,
+            Format::Run => 9,
             Format::Verdict => 6,
             Format::Gate => 4,
             Format::Progress => 5,

@@ -69,6 +69,8 @@ files! { run =>
     /// The nemesis process's setup.
     nemesis_setup: "internal/nemesis.json";
     nemesis_log: "internal/nemesis.log";
+    /// When the lines of the nodes' output arrived.
+    arrivals: "internal/arrivals.json";
     /// The harness's log.
     log: "internal/labrys.log";
     /// The files of a built-in system, if it has any besides its description. Test runners skip

@@ -20,7 +20,7 @@ use labrys_history::History;
 use labrys_import::StoredRun;
 use labrys_reports::ci::{Case, Suite};
 use labrys_reports::runs::{Links, RunSummary};
-use labrys_reports::{Inputs, NodeLog, RunDescription, report};
+use labrys_reports::{Arrivals, Inputs, NodeLog, RunDescription, report};
 use labrys_sanitize::shell;
 use labrys_stored::Format;
 use serde::de::DeserializeOwned;
@@ -257,6 +257,8 @@ pub(crate) fn node_logs(directory: &RunDirectory) -> Vec<NodeLog> {
         .min_depth(2)
         .max_depth(2)
         .sort_by_file_name();
+    // Without them, the lines are placed by their timestamps.
+    let mut arrivals: Arrivals = read_json(&directory.arrivals()).unwrap_or_default();
     let read = |entry: walkdir::DirEntry| {
         entry
             .path()
@@ -264,9 +266,13 @@ pub(crate) fn node_logs(directory: &RunDirectory) -> Vec<NodeLog> {
             .filter(|extension| *extension == "log" && entry.file_type().is_file())?;
         let mut file = fs::File::open(entry.path()).ok()?;
         let mut bytes = Vec::new();
-        file.seek(SeekFrom::Start(entry.metadata().ok()?.len().saturating_sub(LOG_BYTES))).ok()?;
+        let skipped_bytes = entry.metadata().ok()?.len().saturating_sub(LOG_BYTES);
+        file.seek(SeekFrom::Start(skipped_bytes)).ok()?;
         file.take(LOG_BYTES).read_to_end(&mut bytes).ok().filter(|length| *length > 0)?;
+        let name = entry.path().strip_prefix(directory.nodes()).ok()?.to_string_lossy();
         Some(NodeLog {
+            // They count the lines from the start of the file.
+            arrivals: arrivals.remove(&*name).filter(|_| skipped_bytes == 0).unwrap_or_default(),
             node: entry.path().parent()?.file_name()?.to_string_lossy().into_owned(),
             path: format!("../{}", entry.path().strip_prefix(directory.path()).ok()?.display()),
             text: String::from_utf8_lossy(&bytes).into_owned(),

@@ -17,7 +17,7 @@ use crate::describe::{Times, count, display_name, format_latency, plural, shorte
 use crate::excerpt::{self, FAULTS_LIMIT, Focus};
 use crate::facts::{Facts, KeyFacts, REASON_LIMIT};
 use crate::faults::{Family, Fault, effect};
-use crate::logs::Logs;
+use crate::logs::{File, Logs};
 use crate::partition;
 
 /// Number of table rows that are visible without expanding.
@@ -367,6 +367,8 @@ pub(super) fn timeline(facts: &Facts<'_>, held: &Held, svg: &str) -> Html {
 /// Renders the container of the log viewer, and links to the log files.
 pub(super) fn logs(facts: &Facts<'_>, logs: &Logs<'_>) -> Html {
     let has_clock_faults = facts.faults.iter().any(|fault| fault.family == Family::Clock);
+    let is_placed_by_timestamps =
+        |file: &File<'_>| file.included > 0 && file.log.arrivals.is_empty();
     html! {
         @if !logs.lines.is_empty() || !logs.files.is_empty() {
             section #logs {
@@ -399,9 +401,10 @@ pub(super) fn logs(facts: &Facts<'_>, logs: &Logs<'_>) -> Html {
                         "The nodes left no logs. These are the events of the nemesis and the \
                          observer."
                     }
-                } @else if has_clock_faults {
+                } @else if has_clock_faults && logs.files.iter().any(is_placed_by_timestamps) {
                     p.soft {
-                        "Lines are placed by their own timestamps, which clock faults can shift."
+                        "Labrys did not follow all these files during the run. The lines of such \
+                         a file are placed by their own timestamps, which clock faults can shift."
                     }
                 }
             }

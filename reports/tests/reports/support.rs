@@ -236,7 +236,12 @@ pub fn split_brain() -> Run {
     let description = RunDescription {
         system: "db".to_owned(),
         nodes: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
-        logs: vec![NodeLog { node: "n1".to_owned(), path: "../nodes/n1/db.log".to_owned(), text }],
+        logs: vec![NodeLog {
+            node: "n1".to_owned(),
+            path: "../nodes/n1/db.log".to_owned(),
+            text,
+            arrivals: Vec::new(),
+        }],
         ..RunDescription::default()
     };
     Run { history, verdict, description }
@@ -318,6 +323,7 @@ pub fn hostile_run() -> (History, Verdict, RunDescription) {
             node: hostile_text.clone(),
             path: hostile_text.clone(),
             text: format!("1970-01-01T00:00:00Z {hostile_text}"),
+            arrivals: Vec::new(),
         }],
         started: hostile_text.clone(),
         command: hostile_text.clone(),

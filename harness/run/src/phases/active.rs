@@ -627,6 +627,10 @@ impl<'a> ActiveRun<'a> {
         self.hosts.take().iter().try_for_each(|hosts| hosts.record())?;
         self.record(Observation::RunEnded)?;
         self.recorder.finish()?;
+        // Only the report needs them, so the run keeps its verdict.
+        if let Err(error) = self.test.cluster.write_log_arrivals(self.test.directory) {
+            tracing::warn!("the logs will be placed by their timestamps: {error:#}");
+        }
         Ok(())
     }
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use labrys_host::Host;
+use labrys_reports::Arrival;
 use regex::Regex;
 
 use super::cluster::{CHECK_TIMEOUT, CommandLine};
@@ -100,16 +101,36 @@ pub(super) struct TrackedState {
     pub signals: BTreeMap<String, StateSignal>,
     /// See [`StateTracker::suspect_polls`].
     pub suspect_polls: u64,
-    /// The log's line count and the time, for each poll that found new lines.
-    growth: Vec<(u64, Instant)>,
+    growth: Vec<Growth>,
+    last_poll: Option<Instant>,
+}
+
+/// A poll that found new lines.
+#[derive(Clone, Copy, Debug)]
+struct Growth {
+    /// The log's line count.
+    lines: u64,
+    at: Instant,
+    previous_poll: Option<Instant>,
 }
 
 impl TrackedState {
     pub fn update(&mut self, (signals, lines): (BTreeMap<String, StateSignal>, u64), now: Instant) {
         self.signals = signals;
-        if self.growth.last().is_none_or(|(before, _)| lines > *before) {
-            self.growth.push((lines, now));
+        let previous_poll = self.last_poll.replace(now);
+        if lines > self.growth.last().map_or(0, |before| before.lines) {
+            self.growth.push(Growth { lines, at: now, previous_poll });
         }
+    }
+
+    /// Returns when the lines of the log arrived. `unix_us` converts a time.
+    pub fn arrivals(&self, unix_us: impl Fn(Instant) -> i64) -> Vec<Arrival> {
+        let arrival = |growth: &Growth| Arrival {
+            lines: growth.lines,
+            after_unix_us: growth.previous_poll.map(&unix_us),
+            by_unix_us: unix_us(growth.at),
+        };
+        self.growth.iter().map(arrival).collect()
     }
 
     /// Returns how long ago the line with this 1-based number was first seen, or 0.
@@ -119,7 +140,8 @@ impl TrackedState {
 
     /// Returns when the line with this 1-based number was first seen, if it was.
     pub fn first_seen(&self, line: u64) -> Option<Instant> {
-        self.growth.get(self.growth.partition_point(|(lines, _)| *lines < line)).map(|(_, at)| *at)
+        let first = self.growth.partition_point(|growth| growth.lines < line);
+        self.growth.get(first).map(|growth| growth.at)
     }
 }
 
@@ -156,5 +178,8 @@ mod tests {
             [2, 3, 5, 6].map(|line| tracked.first_seen(line)),
             [Some(at(0)), Some(at(2)), Some(at(2)), None]
         );
+        let arrivals = tracked.arrivals(|at| (at - start).as_secs() as i64);
+        let first = Arrival { lines: 2, after_unix_us: None, by_unix_us: 0 };
+        assert_eq!(arrivals, [first, Arrival { lines: 5, after_unix_us: Some(1), by_unix_us: 2 }]);
     }
 }

@@ -1,16 +1,21 @@
-//! Finds the violations that nodes and clients report while the run is in progress. The logs are
-//! scanned again at its end.
+//! What following the logs yields: the violations that nodes and clients report while the run is in
+//! progress, and when each line arrived. The logs are scanned again at the end.
 
 use std::collections::BTreeMap;
+use std::time::{Instant, SystemTime};
 
 use anyhow::Result;
 use labrys_catalog::description::oracles::Circumstances;
 use labrys_checker::observer::Observation;
+use labrys_config::run_directory::RunDirectory;
 use labrys_host::ProcessState;
+use labrys_reports::Arrivals;
+use labrys_sort::InsertAll as _;
 
 use super::Cluster;
-use crate::under_test::Processes;
+use crate::under_test::states::TrackedState;
 use crate::under_test::watcher::Watcher;
+use crate::under_test::{NodeProcess, Processes};
 
 /// The last scan of each node's log.
 #[derive(Default)]
@@ -77,6 +82,20 @@ impl Cluster {
         found.extend(self.assertions_of_clients().into_iter().flatten());
         found.retain(|seen| matches!(seen, Observation::Invariant { .. }));
         self.deduplicate(found)
+    }
+
+    /// Records when the lines of the nodes' output arrived.
+    pub(crate) fn write_log_arrivals(&self, directory: &RunDirectory) -> Result<()> {
+        let (now, since_epoch) = (Instant::now(), SystemTime::UNIX_EPOCH.elapsed()?);
+        let unix_us = |at: Instant| since_epoch.saturating_sub(now - at).as_micros() as i64;
+        let tracked = self.if_watched(Watcher::tracked).unwrap_or_default();
+        let of_node = |(node, tracked): (&NodeProcess, TrackedState)| {
+            let file = node.spec.log_file.file_name()?.display();
+            Some((format!("{}/{file}", node.host.name()), tracked.arrivals(unix_us)))
+        };
+        let nodes = self.processes.nodes.iter().zip(tracked);
+        let arrivals: Arrivals = nodes.filter_map(of_node).insert_all();
+        Ok(labrys_sanitize::fs::write(&directory.arrivals(), serde_json::to_vec(&arrivals)?)?)
     }
 }
 
