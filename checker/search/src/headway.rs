@@ -26,7 +26,7 @@ impl Headway {
     /// operation matters. The steps of other models may be too slow to spend so many on each level.
     /// With crashed operations, the search that advances steadily is often not the one to refute.
     /// A state that only grows is the exception: the depth-first search is best at either verdict.
-    pub fn for_long_history(model: &dyn Machine, problem: &Problem) -> Option<Headway> {
+    pub fn if_telling(model: &dyn Machine, problem: &Problem) -> Option<Headway> {
         let operations = problem.entries.len();
         let is_long = operations >= MIN_OPERATIONS && problem.groups.is_empty();
         if !model.is_well_known() || !(is_long || problem.only_grows) {

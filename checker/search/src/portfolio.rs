@@ -144,7 +144,7 @@ struct Rivals<'p> {
     lanes: Vec<Lane<'p>>,
     /// The lanes in `shares.joining` have not joined yet.
     shares: Shares,
-    /// How the main lane is doing, while it runs through a long history.
+    /// How the main lane is doing, if its headway tells whether it needs help.
     main: Option<Headway>,
     out_of_memory: Option<Exhausted>,
     /// The work that the main lane has done, or could have done.
@@ -213,8 +213,7 @@ impl<'p> Rivals<'p> {
     /// Runs the main lane for at most `steps` configurations, and the others beside it.
     fn beside_main(self, steps: u64) -> Solved {
         let Rivals { model, problem, algorithm, meter, .. } = self;
-        let rivals =
-            RefCell::new(Rivals { main: Headway::for_long_history(model, problem), ..self });
+        let rivals = RefCell::new(Rivals { main: Headway::if_telling(model, problem), ..self });
         let is_wanted = |work, levels| {
             let mut rivals = rivals.borrow_mut();
             if let Some(main) = &mut rivals.main {

@@ -23,7 +23,7 @@ use crate::turn::Turn;
 /// configurations.
 const FIRST_TURN: (u64, u64) = (4, 10_000);
 /// The steps between two looks at the headway of a search: an eighth of the shortest stop that
-/// counts as being stuck.
+/// counts as being stuck in a long history.
 const SLICE: u64 = 1 << 12;
 /// Step limit for finding an order that reaches a level known to be an upper bound.
 const STEPS_TO_KNOWN_LEVEL: u64 = 1 << 19;
@@ -91,7 +91,7 @@ pub(crate) fn run(task: Task<'_>, algorithm: Algorithm, limit: Turn<'_>) -> Solv
         let of_others = steps + runners.iter().map(|other| other.search.work()).sum::<u64>();
         let found = match limit.after(of_others + runner.search.work()).steps {
             0 => Some(Found::GivenUp(Exhausted::Steps)),
-            left => runner.take_turn(turn, left, Headway::for_long_history(model, problem)),
+            left => runner.take_turn(turn, left, Headway::if_telling(model, problem)),
         };
         furthest = furthest.max(runner.search.furthest());
         peak_bytes = peak_bytes.max(meter.held_bytes());

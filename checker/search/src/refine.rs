@@ -3,9 +3,9 @@
 //! Tracking which of c crashed operations were used can multiply the configurations by 2^c, and it
 //! rarely matters. An invalid history usually stays invalid even if crashed operations may take
 //! effect any number of times, and a linearization of a valid history rarely uses one more often
-//! than it was invoked. So the first search does not count uses of crashed operations or, if the
-//! model is not finite, counts only their total. If its result uses a group of crashed operations
-//! too often, that group is counted from then on and the search restarts. This is
+//! than it was invoked. So the first search does not count uses of crashed operations, or only
+//! their total if it might not end otherwise. If its result uses a group of crashed operations too
+//! often, that group is counted from then on and the search restarts. This is
 //! counterexample-guided abstraction refinement (Clarke, Grumberg, Jha, Lu and Veith, CAV 2000).
 //!
 //! **Why the answer is exact.** A search that counts fewer groups admits every sequence of steps

@@ -9,6 +9,9 @@ use crate::found::Taken;
 use crate::machine::{Growth, Machine};
 use crate::problem::Problem;
 
+/// The greatest ratio of two amounts that count as similar. Enough for increments from 1 to 10.
+const MAX_SPREAD: i128 = 10;
+
 pub(super) struct Ceilings {
     /// What a member of each group adds.
     amounts: Vec<i128>,
@@ -53,9 +56,11 @@ impl Ceilings {
         Some(Ceilings { amounts, by_level, added: 0 })
     }
 
-    /// Returns whether they admit only finitely many uses of crashed operations.
-    pub fn are_finite(&self) -> bool {
-        !self.amounts.contains(&0)
+    /// Returns whether they admit not many more uses of crashed operations than there are. That
+    /// needs amounts of similar size.
+    pub fn limit_uses(&self) -> bool {
+        let (least, most) = (self.amounts.iter().min(), self.amounts.iter().max());
+        least.zip(most).is_some_and(|(&least, &most)| 0 < least && most <= MAX_SPREAD * least)
     }
 
     /// Returns whether a further member of `group` stays within the limit at `level`.

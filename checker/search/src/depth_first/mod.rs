@@ -17,8 +17,8 @@
 //! A search may count the uses of only some groups of crashed operations. An uncounted group can be
 //! used any number of times once its first member is invoked. If the model is not finite
 //! ([`Machine::is_finite`]), such a search might not terminate, so the uncounted groups together
-//! may be used only as often as their operations have been invoked so far. Such a search
-//! over-approximates the history; `super::refine` makes the answer exact.
+//! may be used only as often as their operations have been invoked so far, unless `ceilings` limit
+//! them. Such a search over-approximates the history; `super::refine` makes the answer exact.
 //!
 //! # Pruning rules and their proof
 //!
@@ -207,7 +207,7 @@ impl<'p> DepthFirst<'p> {
         assert_eq!(counted.len(), problem.groups.len());
         let ceilings = Ceilings::of(model, problem, target);
         let counts_total =
-            !model.is_finite() && !ceilings.as_ref().is_some_and(Ceilings::are_finite);
+            !model.is_finite() && !ceilings.as_ref().is_some_and(Ceilings::limit_uses);
         let words = problem.slots.div_ceil(64);
         let mut search = DepthFirst {
             problem,

@@ -8,6 +8,10 @@ use labrys_search::{
 };
 use labrys_seed::Seed;
 use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
+
+const SIMILAR: &[i128] = &[1, 2, 3, 4, 5];
+const DISSIMILAR: &[i128] = &[1, 2, 1_000_000_000];
 
 /// A counter, and the calls of one history.
 struct Counter {
@@ -57,6 +61,7 @@ struct Shape {
     /// Of the additions. Half of those take effect.
     crashed: f64,
     wrong: f64,
+    amounts: &'static [i128],
 }
 
 fn generate(shape: &Shape, seed: u64) -> (Vec<Growth>, Vec<Interval<Call>>) {
@@ -72,7 +77,7 @@ fn generate(shape: &Shape, seed: u64) -> (Vec<Growth>, Vec<Interval<Call>>) {
     times.sort_unstable();
     let (mut calls, mut intervals, mut total) = (Vec::<Growth>::new(), Vec::new(), 0);
     for (operation, (_, invoked_at, at)) in (0..).zip(times) {
-        let adds = if rng.random_bool(0.5) { rng.random_range(1..=5) } else { 0 };
+        let adds = if rng.random_bool(0.5) { *shape.amounts.choose(&mut rng).unwrap() } else { 0 };
         let has_crashed = adds > 0 && rng.random_bool(shape.crashed);
         let has_result = adds == 0 || (!has_crashed && rng.random_bool(0.1));
         let error = if rng.random_bool(shape.wrong) { rng.random_range(-4..=4) } else { 0 };
@@ -106,14 +111,15 @@ fn obstacle(
 
 #[test]
 fn the_ceilings_change_neither_a_verdict_nor_the_place_of_a_violation() {
-    let shape = Shape { operations: 14, clients: 3, crashed: 0.5, wrong: 0.15 };
     let mut invalid = 0;
     for seed in 0..1_000 {
+        let amounts = if seed % 4 == 0 { DISSIMILAR } else { SIMILAR };
+        let shape = Shape { operations: 14, clients: 3, crashed: 0.5, wrong: 0.15, amounts };
         let (calls, intervals) = generate(&shape, seed);
         let [plain, declared] =
             [(Search::Wgl, false), (Search::DepthFirst, true)].map(|(search, has_declarations)| {
                 let counter = Counter { calls: calls.clone(), has_declarations };
-                obstacle(&counter, &intervals, Algorithm::Only(search), u64::MAX)
+                obstacle(&counter, &intervals, Algorithm::Only(search), 1_000_000)
             });
         assert_eq!(declared, plain, "seed {seed}: {calls:?} {intervals:?}");
         invalid += u32::from(plain.is_some());
@@ -123,7 +129,8 @@ fn the_ceilings_change_neither_a_verdict_nor_the_place_of_a_violation() {
 
 #[test]
 fn a_long_counter_with_timeouts_takes_few_steps_for_each_operation() {
-    let shape = Shape { operations: 8_000, clients: 10, crashed: 0.02, wrong: 0.0 };
+    let shape =
+        Shape { operations: 8_000, clients: 10, crashed: 0.02, wrong: 0.0, amounts: SIMILAR };
     for seed in 0..3 {
         let (calls, intervals) = generate(&shape, seed);
         let counter = Counter { calls, has_declarations: true };
