@@ -16,6 +16,8 @@ const (
 	headStartPerOperation = 10 * time.Microsecond
 	// About the time that `labrys` needs for each operation of an easy history.
 	programPerOperation = 20 * time.Microsecond
+	// After the head start, progress is judged in intervals that are this many times shorter.
+	looksPerHeadStart = 10
 	// The moves of a search before it lets the others run.
 	movesPerTurn = 4096
 	// On a single core, the time that `labrys` gets for each turn. A turn of a simple model takes about a quarter of it.
@@ -72,6 +74,8 @@ func (task task) decide() (verdict, error) {
 	}
 	began, timer := time.Now(), time.NewTimer(task.headStart())
 	defer timer.Stop()
+	// Searches that gain no level in this interval are stuck.
+	reached, interval := int64(0), task.headStart()/looksPerHeadStart
 
 	unknown := verdict{result: Unknown, text: "The check ran out of time.", orders: make([][]*entry, len(task.parts))}
 	orders, undecided := unknown.orders, append([][]*entry(nil), task.parts...)
@@ -83,8 +87,9 @@ func (task task) decide() (verdict, error) {
 		case <-ctx.Done():
 			return unknown, nil
 		case <-timer.C:
-			if delay := race.postponement(time.Since(began)); delay > 0 {
-				timer.Reset(delay)
+			if levels := atomic.LoadInt64(&race.levels); levels > reached && race.mayGoOnAlone(levels, time.Since(began)) {
+				reached = levels
+				timer.Reset(interval)
 				continue
 			}
 			if _, err := exec.LookPath("labrys"); err != nil {
@@ -140,13 +145,11 @@ func (task task) headStart() time.Duration {
 	return delay
 }
 
-// postponement returns how much longer `labrys` waits, because the searches have been faster so far than it could be.
-func (race *race) postponement(elapsed time.Duration) time.Duration {
-	delay := time.Duration(atomic.LoadInt64(&race.levels))*programPerOperation - elapsed
-	if most := time.Until(race.task.deadline)/2 - elapsed; delay > most {
-		return most
-	}
-	return delay
+// mayGoOnAlone returns whether the searches have been faster so far than `labrys` could be, and it would still get about half of the time.
+func (race *race) mayGoOnAlone(levels int64, elapsed time.Duration) bool {
+	isFaster := elapsed < time.Duration(levels)*programPerOperation
+	hasMemory := atomic.LoadInt64(&race.configurations) <= maxConfigurations
+	return isFaster && hasMemory && elapsed < time.Until(race.task.deadline)
 }
 
 func newRace(task task) *race {
