@@ -47,7 +47,7 @@ impl ReachedPoint {
     }
 
     fn path(&self) -> &str {
-        self.name.split_once(' ').map_or("", |(_, path)| path)
+        path_of(&self.name)
     }
 
     pub(super) fn is_removal(&self) -> bool {
@@ -59,16 +59,33 @@ impl ReachedPoint {
     }
 }
 
-/// Sorts points into the order in which they are tried. A file that is only created and removed,
-/// such as a lock or a probe, holds no data, so its points come last.
+fn path_of(point: &str) -> &str {
+    point.split_once(' ').map_or("", |(_, path)| path)
+}
+
+/// Returns the files that are synced under the name with which they were created.
+fn kept_in_place(points: &[ReachedPoint]) -> BTreeSet<String> {
+    let renames = points.iter().filter(|point| point.operation() == "rename");
+    // A point names only where a rename leads. Its source has just been written or synced.
+    let sources: Vec<&str> =
+        renames.filter_map(|rename| rename.preceded_by.as_deref()).map(path_of).collect();
+    let synced = points.iter().filter(|point| point.is_sync()).map(ReachedPoint::path);
+    synced.filter(|path| !sources.contains(path)).map(str::to_owned).collect()
+}
+
+/// Sorts points into the order in which they are tried. Creating a file in its final place comes
+/// first, because a crash then leaves the recovery an empty file. A file that is only created and
+/// removed, such as a lock or a probe, holds no data, so its points come last.
 pub fn sort_points(points: &mut [ReachedPoint]) {
+    let in_place = kept_in_place(points);
     let is_only_name =
         |point: &ReachedPoint| ["create", "truncate", "unlink"].contains(&point.operation());
     let with_data = points.iter().filter(|point| !is_only_name(point));
     let with_data: BTreeSet<String> = with_data.map(|point| point.path().to_owned()).collect();
     points.shared_sort_by_key(|point| {
         let rank = OPERATIONS.iter().position(|operation| *operation == point.operation());
-        (!with_data.contains(point.path()), rank, point.name.clone())
+        let is_first = point.operation() == "create" && in_place.contains(point.path());
+        (!is_first, !with_data.contains(point.path()), rank, point.name.clone())
     });
 }
 
@@ -77,4 +94,31 @@ pub fn sort_points(points: &mut [ReachedPoint]) {
 pub fn start_in_list(seed: Seed, length: usize) -> usize {
     let fraction = seed.0.wrapping_sub(SEED_AT_START).wrapping_mul(STEP_PER_SEED);
     ((u128::from(fraction) * length as u128) >> u64::BITS) as usize
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_is_created_in_place_comes_before_one_that_is_renamed() {
+        let sorted = [
+            "create log.#",
+            "rename epoch",
+            "create epoch.new",
+            "create pid",
+            "sync epoch.new",
+            "sync log.#",
+            "write pid",
+            "create lock",
+        ];
+        let point = |name: &&str| ReachedPoint {
+            name: (*name).to_owned(),
+            preceded_by: name.starts_with("rename").then(|| "sync epoch.new".to_owned()),
+            seconds: 1,
+        };
+        let mut points: Vec<ReachedPoint> = sorted.iter().rev().map(point).collect();
+        sort_points(&mut points);
+        assert!(points.iter().map(|point| &point.name).eq(sorted), "{points:#?}");
+    }
 }
