@@ -37,7 +37,7 @@ fn handovers_change_the_leader_on_other_machines_and_leave_nothing_behind() {
         serde_json::from_str(&read("internal/arrivals.json")).unwrap();
     for (log, arrivals) in &arrivals {
         let lines = read(&format!("nodes/{log}")).lines().count() as u64;
-        assert!(arrivals.last().is_some_and(|last| last.lines <= lines), "{log}: {arrivals:?}");
+        assert_eq!(arrivals.last().map(|last| last.lines), Some(lines), "{log}");
     }
     assert_eq!(arrivals.len(), 3);
     machines.expect_clean("handovers");

@@ -20,7 +20,7 @@ use labrys_history::History;
 use labrys_import::StoredRun;
 use labrys_reports::ci::{Case, Suite};
 use labrys_reports::runs::{Links, RunSummary};
-use labrys_reports::{Arrivals, Inputs, NodeLog, RunDescription, report};
+use labrys_reports::{Arrival, Arrivals, Inputs, NodeLog, RunDescription, report};
 use labrys_sanitize::shell;
 use labrys_stored::Format;
 use serde::de::DeserializeOwned;
@@ -266,16 +266,20 @@ pub(crate) fn node_logs(directory: &RunDirectory) -> Vec<NodeLog> {
             .filter(|extension| *extension == "log" && entry.file_type().is_file())?;
         let mut file = fs::File::open(entry.path()).ok()?;
         let mut bytes = Vec::new();
-        let skipped_bytes = entry.metadata().ok()?.len().saturating_sub(LOG_BYTES);
-        file.seek(SeekFrom::Start(skipped_bytes)).ok()?;
+        file.seek(SeekFrom::Start(entry.metadata().ok()?.len().saturating_sub(LOG_BYTES))).ok()?;
         file.take(LOG_BYTES).read_to_end(&mut bytes).ok().filter(|length| *length > 0)?;
         let name = entry.path().strip_prefix(directory.nodes()).ok()?.to_string_lossy();
+        let text = String::from_utf8_lossy(&bytes).into_owned();
+        // They count the lines that the node wrote. This text has others if it is only the end of
+        // the file, or if a secret of several lines was masked.
+        let is_of_text = |all: &Vec<Arrival>| {
+            all.last().is_some_and(|last| last.lines == text.lines().count() as u64)
+        };
         Some(NodeLog {
-            // They count the lines from the start of the file.
-            arrivals: arrivals.remove(&*name).filter(|_| skipped_bytes == 0).unwrap_or_default(),
+            arrivals: arrivals.remove(&*name).filter(is_of_text).unwrap_or_default(),
             node: entry.path().parent()?.file_name()?.to_string_lossy().into_owned(),
             path: format!("../{}", entry.path().strip_prefix(directory.path()).ok()?.display()),
-            text: String::from_utf8_lossy(&bytes).into_owned(),
+            text,
         })
     };
     files.into_iter().flatten().filter_map(read).collect()

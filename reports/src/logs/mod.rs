@@ -11,9 +11,10 @@ use labrys_checker::observer::{Observation, observations};
 use labrys_history::{EventRef, Process};
 use labrys_sanitize::secrets;
 
-use self::times::{Text, origin_ns, timed, timestamp};
+use self::times::{Run, Text, origin_ns, timed, timestamp};
 use crate::describe::{display_name, shortened};
 use crate::facts::Facts;
+use crate::faults::Family;
 use crate::inputs::NodeLog;
 
 /// Maximum number of lines from all log files together.
@@ -70,10 +71,15 @@ impl<'a> Logs<'a> {
             logs.omitted_events += events.len().saturating_sub(EVENTS_LIMIT);
             logs.lines.extend(anchors.closest(events, EVENTS_LIMIT).into_iter().map(line));
         }
-        let origin_ns = origin_ns(facts.inputs.history);
+        let of_clocks = facts.faults.iter().filter(|fault| fault.family == Family::Clock);
+        let run = Run {
+            origin_ns: origin_ns(facts.inputs.history),
+            end_ns: facts.end_ns,
+            clock_fault_ns: of_clocks.map(|fault| fault.began_ns).min(),
+        };
         let files = &facts.inputs.run.logs;
         for log in files {
-            let timed = timed(log, origin_ns, facts.end_ns);
+            let timed = timed(log, run);
             let line_bytes = (log.text.len() / timed.len().max(1)).clamp(1, LINE_LIMIT);
             let limit = LINES_LIMIT.min(LINES_BYTES / line_bytes) / files.len();
             let is_truncated = timed.len() > limit;

@@ -1,8 +1,9 @@
 //! Places the lines of a log on the history's clock.
 //!
 //! Labrys looks at a node's output about ten times a second, so it knows roughly when each line
-//! arrived. A line's own timestamp is finer, but counts only if it agrees with that: the node's
-//! clock may be wrong. The order of a file counts for more than both.
+//! arrived. A line's own timestamp is finer, but the node's clock may be wrong. So a timestamp
+//! after the arrival never counts. One long before it may be of a line that waited in a buffer, and
+//! counts unless the clock is in doubt. The order of a file counts for more than all of these.
 
 use std::ops::Range;
 
@@ -29,6 +30,11 @@ const ZONE_STEP_NS: i128 = 15 * 60 * SECOND_NS;
 /// some time.
 const TOLERANCE_NS: i128 = SECOND_NS / 10;
 
+/// The start of the period of the lines that the first look has found.
+const EARLIEST_NS: i128 = i64::MIN as i128;
+/// With fewer arrivals, all lines may be late because the node wrote them as it exited.
+const ARRIVALS_TO_JUDGE_A_CLOCK: usize = 5;
+
 /// The text of a line.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Text<'a> {
@@ -38,7 +44,7 @@ pub(super) struct Text<'a> {
 }
 
 /// The earliest and the latest time that a line can have.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 struct Period {
     from_ns: i128,
     to_ns: i128,
@@ -71,31 +77,47 @@ pub(super) fn origin_ns(history: &History) -> i128 {
     origin_ns.unwrap_or(0)
 }
 
+/// What a history says about the time of its run.
+#[derive(Clone, Copy)]
+pub(super) struct Run {
+    /// See [`origin_ns`].
+    pub origin_ns: i128,
+    pub end_ns: u64,
+    /// When the first fault of a clock began.
+    pub clock_fault_ns: Option<u64>,
+}
+
 /// Returns the non-empty lines of a log with their times on the history's clock, or nothing if no
 /// line has a timestamp or a time of arrival.
-pub(super) fn timed(log: &NodeLog, origin_ns: i128, end_ns: u64) -> Vec<(i64, Text<'_>)> {
-    let stamps = Stamps::of(&log.text, origin_ns, end_ns);
+pub(super) fn timed(log: &NodeLog, run: Run) -> Vec<(i64, Text<'_>)> {
+    let stamps = Stamps::of(&log.text, run.origin_ns, run.end_ns);
     if stamps.is_none() && log.arrivals.is_empty() {
         return Vec::new();
     }
     // A line without a timestamp shares that of the line before.
     let mut stamp = stamps.as_ref().map(|stamps| Period::at(stamps.first_ns));
-    let mut period = stamp.unwrap_or(Period::at(0));
-    let mut periods = Vec::new();
+    let mut lines = Vec::new();
     for (number, line) in (1..).zip(log.text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
         let own = stamps.as_ref().zip(stamp).and_then(|(stamps, last)| stamps.read(line, last));
         stamp = own.or(stamp);
-        let mut is_moved = false;
-        period = match arrival(&log.arrivals, number, origin_ns) {
-            None => own.unwrap_or(period),
-            Some(arrival) => {
-                let confirmed = stamp.and_then(|stamp| stamp.confirmed_by(arrival));
-                is_moved = confirmed.is_none();
-                confirmed.unwrap_or(arrival)
-            }
-        };
-        periods.push((period, Text { line, is_moved }));
+        let arrival = arrival(&log.arrivals, number, run.origin_ns);
+        // That is no clue to a line that has arrived later.
+        let is_apart = own.is_none()
+            && lines
+                .last()
+                .is_some_and(|last: &Clues<'_>| last.stamp.is_none() || last.arrival != arrival);
+        lines.push(Clues {
+            line,
+            stamp: stamp.filter(|_| !is_apart || arrival.is_none()),
+            arrival,
+        });
     }
+    // A buffer is written when a new line fills it, so only a slow clock makes every line late.
+    let is_slow = log.arrivals.len() >= ARRIVALS_TO_JUDGE_A_CLOCK
+        && !lines.iter().any(|clues| clues.is_on_time());
+    let doubted_from_ns =
+        if is_slow { i128::MIN } else { run.clock_fault_ns.map_or(i128::MAX, i128::from) };
+    let periods: Vec<_> = lines.into_iter().map(|clues| clues.placed(doubted_from_ns)).collect();
     // A line comes as late as it can, so that it never precedes its cause.
     let mut next_ns = i128::MAX;
     let latest = |(Period { from_ns, to_ns }, text)| {
@@ -108,12 +130,41 @@ pub(super) fn timed(log: &NodeLog, origin_ns: i128, end_ns: u64) -> Vec<(i64, Te
     lines
 }
 
+/// What is known about the time of a line. It has a timestamp, an arrival, or both.
+struct Clues<'a> {
+    line: &'a str,
+    stamp: Option<Period>,
+    arrival: Option<Period>,
+}
+
+impl<'a> Clues<'a> {
+    /// Returns whether it has arrived at the time of its timestamp, and between two looks.
+    fn is_on_time(&self) -> bool {
+        let arrival = self.arrival.filter(|arrival| arrival.from_ns > EARLIEST_NS);
+        self.stamp
+            .zip(arrival)
+            .is_some_and(|(stamp, arrival)| stamp.confirmed_by(arrival).is_some())
+    }
+
+    /// Returns the line's period. The node's clock is in doubt from `doubted_from_ns` on.
+    fn placed(self, doubted_from_ns: i128) -> (Period, Text<'a>) {
+        let Clues { line, stamp, arrival } = self;
+        let by_stamp = stamp.and_then(|stamp| {
+            let Some(arrival) = arrival else { return Some(stamp) };
+            let was_buffered = stamp.to_ns < arrival.from_ns && arrival.to_ns < doubted_from_ns;
+            stamp.confirmed_by(arrival).or(was_buffered.then_some(stamp))
+        });
+        let period = by_stamp.or(arrival).unwrap_or(Period::at(i128::MAX));
+        (period, Text { line, is_moved: by_stamp.is_none() })
+    }
+}
+
 /// Returns the period in which the line with this 1-based number arrived, if that is known.
 fn arrival(arrivals: &[Arrival], number: u64, origin_ns: i128) -> Option<Period> {
     let arrival = arrivals.get(arrivals.partition_point(|arrival| arrival.lines < number))?;
     let in_history = |unix_us: i64| i128::from(unix_us) * 1_000 - origin_ns;
     let to_ns = in_history(arrival.by_unix_us);
-    let from_ns = arrival.after_unix_us.map_or(i64::MIN.into(), in_history);
+    let from_ns = arrival.after_unix_us.map_or(EARLIEST_NS, in_history);
     Some(Period { from_ns: from_ns.min(to_ns), to_ns })
 }
 
@@ -220,7 +271,7 @@ mod tests {
     /// Returns the lines of a log that Labrys did not follow.
     fn stamped(text: &str, origin_ns: i128, end_ns: u64) -> Vec<(i64, String)> {
         let log = NodeLog { text: text.to_owned(), ..NodeLog::default() };
-        let lines = timed(&log, origin_ns, end_ns).into_iter();
+        let lines = timed(&log, Run { origin_ns, end_ns, clock_fault_ns: None }).into_iter();
         lines.map(|(time_ns, text)| (time_ns, text.line.to_owned())).collect()
     }
 
@@ -269,39 +320,44 @@ mod tests {
         assert_eq!(times, [1_250, 1_750, 1_750, 2_999, 3_400, 3_400, 3_400, 3_600, 3_700]);
     }
 
+    /// Places lines whose stamps are minutes and seconds, and of which each arrives in the 100 ms
+    /// before its look. Returns their times in milliseconds, negated if they were moved.
+    fn placed(lines: &[(&str, i64)], clock_fault_ms: Option<u64>) -> Vec<i64> {
+        let unix_us = |ms: i64| (ORIGIN_NS / 1_000) as i64 + ms * 1_000;
+        let mut log = NodeLog::default();
+        for (number, &(stamp, by_ms)) in (1..).zip(lines) {
+            log.text +=
+                &if stamp.is_empty() { "a\n".into() } else { format!("2026/11/21 03:{stamp}\n") };
+            log.arrivals.pop_if(|last| last.by_unix_us == unix_us(by_ms));
+            let after_unix_us = (by_ms > 0).then(|| unix_us(by_ms - 100));
+            log.arrivals.push(Arrival { lines: number, after_unix_us, by_unix_us: unix_us(by_ms) });
+        }
+        let clock_fault_ns = clock_fault_ms.map(|ms| ms * 1_000_000);
+        let lines =
+            timed(&log, Run { origin_ns: ORIGIN_NS, end_ns: 1, clock_fault_ns }).into_iter();
+        lines.map(|(ns, text)| ns / if text.is_moved { -1_000_000 } else { 1_000_000 }).collect()
+    }
+
     #[test]
-    fn the_time_of_arrival_counts_for_more_than_a_timestamp() {
-        let placed = |text: &str, arrivals: &[(u64, Option<i64>, i64)]| {
-            let unix_us = |ms: i64| (ORIGIN_NS / 1_000) as i64 + ms * 1_000;
-            let arrival = |&(lines, after_ms, by_ms): &(u64, Option<i64>, i64)| Arrival {
-                lines,
-                after_unix_us: after_ms.map(unix_us),
-                by_unix_us: unix_us(by_ms),
-            };
-            let arrivals = arrivals.iter().map(arrival).collect();
-            let log = NodeLog { text: text.to_owned(), arrivals, ..NodeLog::default() };
-            let lines = timed(&log, ORIGIN_NS, 1).into_iter();
-            lines.map(|(ns, text)| (ns / 1_000_000, text.is_moved)).collect::<Vec<_>>()
-        };
-        // Before the first look, exact, in whole seconds, on a clock set back, on one set forward,
-        // and after the last look.
-        let stamps = ["33:55.500", "33:57.250", "33:58", "31:59.000", "35:00.000", "34:02.000"];
-        let log = stamps.map(|stamp| format!("2026/11/21 03:{stamp} a\n")).concat();
-        let looks = [1_300, 2_400, 3_000, 4_000];
-        let later = (2..).zip(looks).map(|(lines, by_ms)| (lines, Some(by_ms - 100), by_ms));
-        let arrivals: Vec<_> = [(1, None, 0)].into_iter().chain(later).collect();
-        assert_eq!(
-            placed(&log, &arrivals),
-            [
-                (-500, false),
-                (1_250, false),
-                (2_400, false),
-                (3_000, true),
-                (4_000, true),
-                (6_000, false)
-            ]
-        );
-        let without_stamps = placed("a\n\nb\nc", &[(2, None, 10), (3, Some(600), 700)]);
-        assert_eq!(without_stamps, [(10, true), (700, true), (700, false)]);
+    fn the_arrival_refines_a_timestamp_and_overrules_a_wrong_clock() {
+        let lines = [
+            ("33:56.000", 0),
+            ("33:57.250", 1_300),
+            ("33:58", 2_400),
+            ("31:59.000", 3_000),
+            ("35:00.000", 4_000),
+            ("", 5_000),
+        ];
+        assert_eq!(placed(&lines, Some(2_500)), [0, 1_250, 2_400, -3_000, -4_000, -5_000]);
+        assert_eq!(placed(&[("", 10), ("", 700)], None), [-10, -700]);
+    }
+
+    #[test]
+    fn lines_from_a_buffer_keep_their_timestamps_and_those_of_a_slow_clock_do_not() {
+        let buffered = [("33:57.000", 9_000), ("", 9_000), ("33:59.000", 9_000)];
+        assert_eq!(placed(&buffered, None), [1_000, 1_000, 3_000]);
+        let stamps = ["33:57.000", "33:58.000", "33:59.000", "34:00.000", "34:01.000"];
+        let slow: Vec<_> = stamps.into_iter().zip([4_000, 5_000, 6_000, 7_000, 8_000]).collect();
+        assert_eq!(placed(&slow, None), [-4_000, -5_000, -6_000, -7_000, -8_000]);
     }
 }

@@ -403,8 +403,8 @@ pub(super) fn logs(facts: &Facts<'_>, logs: &Logs<'_>) -> Html {
                     }
                 } @else if has_clock_faults && logs.files.iter().any(is_placed_by_timestamps) {
                     p.soft {
-                        "Labrys did not follow all these files during the run. The lines of such \
-                         a file are placed by their own timestamps, which clock faults can shift."
+                        "For some of these files, Labrys does not know when the lines arrived. \
+                         They are placed by their own timestamps, which clock faults can shift."
                     }
                 }
             }

@@ -110,7 +110,10 @@ impl Swarm<'_> {
 
     /// Returns whether the run only pauses the leader, for about as long as a lease.
     pub(super) fn has_long_pauses(&self) -> bool {
-        self.lease_faults() == LeaseFaults::LongPauses && !self.has_interval()
+        self.lease_faults() == LeaseFaults::LongPauses
+            && !self.has_interval()
+            && self.has_kind(tables::PAUSE_FOR_LEASES, tables::NODES_FOR_TRIALS)
+            && !self.system_options().1.contains(FaultKind::name_in(tables::PAUSE_FOR_LEASES))
     }
 
     /// Returns the user's own faults and commands that belong in default runs, as far as this

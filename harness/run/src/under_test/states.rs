@@ -1,6 +1,7 @@
 //! Tracks the states that a description names, such as "snapshot sent", during a run.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::Path;
 use std::time::Instant;
 
@@ -12,6 +13,10 @@ use super::cluster::{CHECK_TIMEOUT, CommandLine};
 
 /// The most of a log that one poll reads. It bounds the memory and the duration of a poll.
 const POLL_BYTES: u64 = 4 << 20;
+
+/// The most arrivals that are stored for a log, which take under a megabyte. Beyond that, each
+/// stands for several polls.
+const MAX_ARRIVALS: usize = 10_000;
 
 /// What is known about a state at one moment of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -115,22 +120,22 @@ struct Growth {
 }
 
 impl TrackedState {
-    pub fn update(&mut self, (signals, lines): (BTreeMap<String, StateSignal>, u64), now: Instant) {
-        self.signals = signals;
-        let previous_poll = self.last_poll.replace(now);
+    /// Notes that a `poll` has found so many `lines` in the log.
+    pub fn note_lines(&mut self, lines: u64, poll: Range<Instant>) {
+        let previous_poll = self.last_poll.replace(poll.start);
         if lines > self.growth.last().map_or(0, |before| before.lines) {
-            self.growth.push(Growth { lines, at: now, previous_poll });
+            self.growth.push(Growth { lines, at: poll.end, previous_poll });
         }
     }
 
     /// Returns when the lines of the log arrived. `unix_us` converts a time.
     pub fn arrivals(&self, unix_us: impl Fn(Instant) -> i64) -> Vec<Arrival> {
-        let arrival = |growth: &Growth| Arrival {
-            lines: growth.lines,
-            after_unix_us: growth.previous_poll.map(&unix_us),
-            by_unix_us: unix_us(growth.at),
+        let arrival = |polls: &[Growth]| {
+            let (first, last) = (polls[0], polls[polls.len() - 1]);
+            let after_unix_us = first.previous_poll.map(&unix_us);
+            Arrival { lines: last.lines, after_unix_us, by_unix_us: unix_us(last.at) }
         };
-        self.growth.iter().map(arrival).collect()
+        self.growth.chunks(self.growth.len() / MAX_ARRIVALS + 1).map(arrival).collect()
     }
 
     /// Returns how long ago the line with this 1-based number was first seen, or 0.
@@ -172,7 +177,7 @@ mod tests {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         for (lines, seconds) in [(2, 0), (2, 1), (5, 2)] {
-            tracked.update((BTreeMap::new(), lines), at(seconds));
+            tracked.note_lines(lines, at(seconds)..at(seconds));
         }
         assert_eq!(
             [2, 3, 5, 6].map(|line| tracked.first_seen(line)),

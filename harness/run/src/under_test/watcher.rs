@@ -239,10 +239,16 @@ impl Watcher {
                     (result, tracker)
                 };
                 // An error means that the runtime is shutting down.
-                let Ok((result, returned)) = run_poll(is_instant, poll).await else { return };
+                let Ok(((signals, lines), returned)) = run_poll(is_instant, poll).await else {
+                    return;
+                };
                 tracker = returned;
-                lock(&shared.tracked)[node].update(result, began);
-                lock(&shared.tracked)[node].suspect_polls = tracker.suspect_polls;
+                let ended = if is_instant { began } else { Instant::now() };
+                {
+                    let tracked = &mut lock(&shared.tracked)[node];
+                    tracked.note_lines(lines, began..ended);
+                    (tracked.signals, tracked.suspect_polls) = (signals, tracker.suspect_polls);
+                }
                 if is_instant {
                     changes.next().await;
                     continue;
@@ -252,6 +258,12 @@ impl Watcher {
                 tokio::time::sleep(INTERVAL.max(began.elapsed() * 4)).await;
             }
         });
+    }
+
+    /// Notes how many lines a node's log has at the end of the run.
+    pub(super) fn note_end_of_log(&self, node: usize, lines: u64) {
+        let now = Instant::now();
+        lock(&self.shared.tracked)[node].note_lines(lines, now..now);
     }
 
     /// Returns what has been seen so far in each node's log and named states.

@@ -28,7 +28,8 @@ pub(super) struct Rows {
 }
 
 impl Rows {
-    /// Reads the rows at `place` into `batch`. As an item, a row starts at the line break before it.
+    /// Reads the rows at `place` into `batch`. As an item, a row starts at the line break before
+    /// it.
     pub fn read(
         place: Place<'_>,
         layout: Layout<'_>,

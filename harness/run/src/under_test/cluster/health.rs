@@ -214,7 +214,7 @@ impl Cluster {
                 }
                 observations.extend(processes.assertions(node)?);
                 observations.extend(processes.doubt_of_log(node));
-                Ok((observations, lifetimes(processes, node, 0)?))
+                Ok((observations, log.lines().count() as u64, lifetimes(processes, node, 0)?))
             };
             Ok((0..processes.nodes.len()).map(exits_of).collect::<Vec<Result<_>>>())
         });
@@ -225,9 +225,12 @@ impl Cluster {
         found.extend(self.doubt_of_unlisted_logs());
         let mut result = self.with_watcher(Watcher::take_failure);
         for (node, of_node) in pending.await?.into_iter().enumerate() {
-            result = result.and(of_node.map(|(from_log, daemons)| {
+            result = result.and(of_node.map(|(from_log, lines, daemons)| {
                 found.extend(from_log);
-                self.with_watcher(|watcher| watcher.record_lifetimes(node, daemons));
+                self.with_watcher(|watcher| {
+                    watcher.note_end_of_log(node, lines);
+                    watcher.record_lifetimes(node, daemons);
+                });
             }));
         }
         found.extend(self.with_watcher(Watcher::take_seen));
