@@ -46,9 +46,9 @@ fn a_run_goes_through_all_points_and_actions_before_it_repeats_one() {
         }
     }
     let first: Vec<_> = trials_of(2, &config).into_iter().map(|trial| trial.name).collect();
-    let at_rename = ["power cut", "kill", "error"].map(|action| format!("{action} at rename dump"));
-    assert_eq!(first[..3], at_rename, "each kind comes early");
-    assert_eq!(first[3], "power cut at create log");
+    let at_create = ["power cut", "kill", "error"].map(|action| format!("{action} at create log"));
+    assert_eq!(first[..3], at_create, "each kind comes early");
+    assert_eq!(first[3], "power cut at rename dump");
 }
 
 #[test]
@@ -150,5 +150,5 @@ fn a_kind_that_has_missed_its_point_gets_another() {
     let first = trials.next(5_000, 500, points()).expect("there is time");
     trials.note_miss(&first.kind);
     let second = trials.next(9_000, 500, points()).expect("there is time");
-    assert_eq!([first.name, second.name], ["power cut at rename dump", "power cut at create log"]);
+    assert_eq!([first.name, second.name], ["power cut at create log", "power cut at rename dump"]);
 }
