@@ -24,9 +24,9 @@ use super::impasse::{Impasse, Order, Witness, guarded};
 use super::minimal::{Minimal, Prefix};
 use super::reason::{self, Reason, Replayed};
 use super::surviving::{self, Cut};
-use super::{DECLARATION, anomaly, suspects};
+use super::{DECLARATION, anomaly, suspects, totals};
 use crate::support::sort::sort_by_numbers;
-use crate::types::class::ClassCall;
+use crate::types::class::{Class, ClassCall};
 use crate::types::interval::{Completed, Interval};
 use crate::types::model::Model;
 use crate::types::verdict::{
@@ -61,9 +61,10 @@ pub(crate) fn explain(
     let blocked_call = blocked_call.unwrap_or_else(|_| "its result".to_owned());
     let anomaly =
         catch_unwind(AssertUnwindSafe(|| anomaly::name(&model, intervals, blocked))).ok().flatten();
+    let error = totals::error_of_blocked(&prefix);
     // The counterexample comes first, because it matters most if time is short.
     let found = guarded(ExplanationPart::MinimalHistory, &mut evidence.cut_short, || {
-        counterexample(&prefix, anomaly)
+        counterexample(&prefix, anomaly, error)
     });
     let explainer = Explainer { model, intervals, ending, blocked_call: &blocked_call, meter };
     let by_model = order.as_ref().and_then(|order| explainer.add_orders(order, &mut evidence));
@@ -74,6 +75,9 @@ pub(crate) fn explain(
         |refusal: Option<&str>| reason::refused(ending.operation, &blocked_call, refusal, anomaly);
     let mut reason = match shown {
         Some(Shown::Reason(reason)) => reason,
+        _ if model.class() == Some(Class::Counter) => {
+            reason::of_total(&prefix, &blocked_call, error, anomaly)
+        }
         // A state is quoted only if both the counterexample and the whole history reach it.
         Some(Shown::Refusal(refusal)) => {
             refused(in_history.filter(|_| in_history == refusal.as_deref()))
@@ -173,10 +177,11 @@ enum Shown {
 }
 
 /// Returns a counterexample and what it shows. `anomaly` is the one that the blocked operation's
-/// role implies.
+/// role implies, and `error` that of its total.
 fn counterexample(
     prefix: &Prefix<'_>,
     anomaly: Option<Anomaly>,
+    error: Option<totals::Error>,
 ) -> Result<(MinimalHistory, Shown), String> {
     if let Some(Witness { positions, claim: Some(claim) }) = prefix.witness {
         let minimal = Minimal { start: None, positions: positions.clone(), is_minimal: true };
@@ -190,7 +195,11 @@ fn counterexample(
         return Ok((minimal, Shown::Reason(reason)));
     }
     let replayed = Replayed::of(prefix, prefix.minimal()?);
-    let reason = replayed.skipped_element(&writes).or_else(|| replayed.reason(anomaly));
+    let reason = if prefix.model.class() == Some(Class::Counter) {
+        replayed.lacking_increment(error)
+    } else {
+        replayed.skipped_element(&writes).or_else(|| replayed.reason(anomaly))
+    };
     let shown = reason.map_or_else(|| Shown::Refusal(replayed.refusal()), Shown::Reason);
     Ok((replayed.evidence(), shown))
 }

@@ -9,6 +9,7 @@ use labrys_search::{Call, Growth, Independence, Influence, Mention, State};
 use rustc_hash::FxHashMap;
 
 use super::erased::Erased;
+use super::totals;
 use crate::types::class::{Class, ClassCall};
 use crate::types::model::Model;
 
@@ -96,7 +97,7 @@ impl labrys_search::Machine for Erased<'_> {
     ///
     /// - Set: [`furthest_level_in`] for each element separately. A linearization restricted to one
     ///   element is a linearization of that element, so each bound holds for the whole set.
-    /// - Counter: [`furthest_total`].
+    /// - Counter: [`totals`].
     /// - Queue, stack, bag or priority queue: [`furthest_removal`].
     fn furthest_level(
         &self,
@@ -116,7 +117,9 @@ impl labrys_search::Machine for Erased<'_> {
                 }
                 Ok(furthest)
             }
-            Class::Counter => Ok(furthest_total(&roles, problem)),
+            Class::Counter => {
+                Ok(totals::first_out_of_bounds(&roles, problem).map(|(level, _)| level))
+            }
             Class::Queue | Class::Stack | Class::Bag | Class::PriorityQueue => {
                 Ok(furthest_removal(&roles, problem))
             }
@@ -173,58 +176,6 @@ fn domain_of_member(member: &Value, roles: &[ClassCall<'_>]) -> Domain {
         _ => vec![0, 1],
     });
     Domain { states: 2, next: next.collect() }
-}
-
-/// Returns the first level at which a counter read is out of bounds. The lower bound is the sum of
-/// the increments that completed before the read was invoked, minus the sum of the decrements that
-/// were invoked before the read completed; the upper bound is symmetric. O(n).
-fn furthest_total(roles: &[ClassCall<'_>], problem: &Problem) -> Option<u32> {
-    let amount = |call: CallId| match roles[call as usize] {
-        ClassCall::Add(amount) | ClassCall::AddAndTotal(amount, _) => i128::from(amount),
-        _ => 0,
-    };
-    let call = |entry: u32| problem.entries[entry as usize].call;
-    let levels = problem.completes.len();
-    // For each level, the sums of increments and of decrements: those completed before it, and
-    // those invoked by then.
-    let mut certainly = vec![(0, 0); levels + 1];
-    let mut possibly = vec![(0, 0); levels + 1];
-    let accumulate = |(more, less): &mut (i128, i128), amount: i128| {
-        *more += amount.max(0);
-        *less += amount.min(0);
-    };
-    for group in &problem.groups {
-        for &arrival in &group.arrivals {
-            accumulate(&mut possibly[arrival as usize], amount(group.call));
-        }
-    }
-    let mut arrived_at = vec![0; problem.entries.len()];
-    for level in 0..levels {
-        if level > 0 {
-            let (more, less) = possibly[level - 1];
-            accumulate(&mut possibly[level], more);
-            accumulate(&mut possibly[level], less);
-        }
-        for entry in problem.arriving(level as u32) {
-            arrived_at[entry as usize] = level;
-            accumulate(&mut possibly[level], amount(call(entry)));
-        }
-        certainly[level + 1] = certainly[level];
-        accumulate(&mut certainly[level + 1], amount(call(problem.completes[level])));
-    }
-    let is_impossible = |&level: &usize| {
-        let entry = problem.completes[level];
-        let (total, own) = match roles[call(entry) as usize] {
-            ClassCall::Total(total) => (i128::from(total), 0),
-            ClassCall::AddAndTotal(own, total) => (i128::from(total), i128::from(own)),
-            _ => return false,
-        };
-        let before = certainly[arrived_at[entry as usize]];
-        let least = before.0 + possibly[level].1 + own.max(0);
-        let most = possibly[level].0 + before.1 + own.min(0);
-        total < least || total > most
-    };
-    (0..levels).find(is_impossible).map(|level| level as u32)
 }
 
 /// Returns the first level at which a value has been removed from a container more often than its

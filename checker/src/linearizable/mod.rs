@@ -36,6 +36,7 @@ mod surviving;
 mod suspects;
 #[cfg(test)]
 mod testing;
+mod totals;
 
 use labrys_history::{History, Operation, Value};
 use labrys_search::Found;

@@ -205,7 +205,16 @@ pub(super) fn blame_failed_writes<'h>(
                 .collect();
             blame_failed_write(model, &of_key, key.as_ref(), proof);
         }
-        partition.reason = partition.evidence[0].summary();
+    }
+    refresh_reasons(verdict);
+}
+
+/// Brings the reasons up to date with evidence that has been reworded.
+pub(super) fn refresh_reasons(verdict: &mut CheckVerdict) {
+    for partition in &mut verdict.partitions {
+        if let Some(first) = partition.evidence.first() {
+            partition.reason = first.summary();
+        }
     }
     verdict.reason = summarize(&verdict.partitions, verdict.validity);
 }

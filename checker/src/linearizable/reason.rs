@@ -13,6 +13,7 @@ use super::bad_read::{BadRead, Origin, Writes, is_explained_by};
 use super::erased::{Call, State};
 use super::impasse::Claim;
 use super::minimal::{Minimal, Prefix};
+use super::totals;
 use crate::types::access::{Access, Effect};
 use crate::types::class::{Class, ClassCall};
 use crate::types::interval::Interval;
@@ -149,42 +150,60 @@ impl<'r> Replayed<'r> {
     /// Says which write the blocked operation missed, if it missed one. `anomaly` is the one that
     /// its role implies.
     pub fn reason(&self, anomaly: Option<Anomaly>) -> Option<Reason> {
-        let Prefix { model, ending, meter, .. } = *self.prefix;
-        let call = self.prefix.call(ending.blocked);
-        let end = self.states.last()?;
+        let model = self.prefix.model;
         // An element that was delivered twice, or a lock that was granted twice, is better
         // explained by the model.
         let is_about_writes =
             matches!(model.class(), None | Some(Class::Register { .. } | Class::Set));
-        let is_counter =
-            model.class() == Some(Class::Counter) && anomaly != Some(Anomaly::ExtraIncrement);
-        if !(is_about_writes || is_counter) || model.step(end, call).is_some() {
+        Some(self.of_missed(&is_about_writes.then(|| self.missed())??, anomaly))
+    }
+
+    /// Returns the operation of the order without which the blocked one would be legal.
+    fn missed(&self) -> Option<Missed> {
+        let Prefix { model, ending, meter, .. } = *self.prefix;
+        let call = self.prefix.call(ending.blocked);
+        if model.step(self.states.last()?, call).is_some() {
             return None;
         }
         let calls: Vec<Call> =
             self.order.iter().map(|&position| *self.prefix.call(position)).collect();
-        let missed =
-            counterexample::missed(&model, self.states[0].clone(), &calls, *call, meter).ok()??;
-        if is_counter {
-            let role = model.role(&calls[missed.rank]);
-            let is_increment =
-                matches!(role, Some(ClassCall::Add(1..) | ClassCall::AddAndTotal(1.., _)));
-            let decrements = |call| {
-                matches!(
-                    model.role(call),
-                    Some(ClassCall::Add(..0) | ClassCall::AddAndTotal(..0, _))
-                )
-            };
-            let is_increment = is_increment && !calls[missed.rank..].iter().any(decrements);
-            // Nothing tells increments of the same amount apart.
-            let [read, increment] =
-                [ending.blocked, self.order[missed.rank]].map(|one| name(self.prefix, one));
-            let headline = format!("{read} lacks an increment");
-            let text = format!("{headline}, such as {increment}.");
-            let reason = self.of_missed(&missed, Some(Anomaly::MissingIncrement));
-            return is_increment.then_some(Reason { headline, text, ..reason });
+        counterexample::missed(&model, self.states[0].clone(), &calls, *call, meter).ok()?
+    }
+
+    /// Says which increment a total lacks. One order alone does not show that, because an operation
+    /// with a wrong result may be missing from it. The total must be too low for any order, or
+    /// overlap with that of the increment.
+    pub fn lacking_increment(&self, error: Option<totals::Error>) -> Option<Reason> {
+        let Prefix { model, ending, .. } = *self.prefix;
+        let missed = self.missed()?;
+        let role = |&position: &u32| model.role(self.prefix.call(position));
+        let amount_of = |position| match role(position) {
+            Some(ClassCall::Add(amount) | ClassCall::AddAndTotal(amount, _)) => amount,
+            _ => 0,
+        };
+        let later = &self.order[missed.rank..];
+        let amount = amount_of(&later[0]);
+        let has_crashed = self.prefix.intervals[later[0] as usize].completed.is_none();
+        if amount <= 0 || has_crashed || later.iter().any(|position| amount_of(position) < 0) {
+            return None;
         }
-        Some(self.of_missed(&missed, anomaly))
+        let more = match (error, role(&ending.blocked)?, role(&later[0])?) {
+            (Some(error), ..) if -error.by > amount.into() => {
+                format!(" It is {}.", how_wrong(self.prefix, error))
+            }
+            (Some(totals::Error { by: ..0, .. }), ..) => String::new(),
+            (None, ClassCall::AddAndTotal(own, total), ClassCall::AddAndTotal(_, other))
+                if total.saturating_sub(own) < other && other.saturating_sub(amount) < total =>
+            {
+                String::new()
+            }
+            _ => return None,
+        };
+        // Nothing tells increments of the same amount apart.
+        let [read, increment] = [ending.blocked, later[0]].map(|one| name(self.prefix, one));
+        let headline = format!("{read} lacks an increment");
+        let text = format!("{headline}, such as {increment}.{more}");
+        Some(Reason { headline, text, ..self.of_missed(&missed, Some(Anomaly::MissingIncrement)) })
     }
 
     /// Says which element a read of a set lacks, if it has one that was added later.
@@ -334,6 +353,27 @@ pub(super) fn refused(
         text,
         named: Vec::new(),
     }
+}
+
+/// Returns the reason for a total that no order explains. A counter has many possible values at a
+/// time, so the model's refusal in one of them would mislead.
+pub(super) fn of_total(
+    prefix: &Prefix<'_>,
+    call: &str,
+    error: Option<totals::Error>,
+    anomaly: Option<Anomaly>,
+) -> Reason {
+    let operation = prefix.ending.operation;
+    let plain = refused(operation, call, None, anomaly);
+    let Some(error) = error else { return plain };
+    let headline = format!("{} is {}", label(operation, call), how_wrong(prefix, error));
+    Reason { text: format!("{headline}."), headline, ..plain }
+}
+
+fn how_wrong(prefix: &Prefix<'_>, error: totals::Error) -> String {
+    let direction = if error.by < 0 { "low" } else { "high" };
+    let after = error.anchor.map(|anchor| format!(" after {}", name(prefix, anchor)));
+    format!("at least {} too {direction}{}", error.by.abs(), after.unwrap_or_default())
 }
 
 /// Explains what a witness shows about a removal from a container.
@@ -554,7 +594,7 @@ fn name(prefix: &Prefix<'_>, position: u32) -> String {
 }
 
 /// Formats an operation as `#1258 (write 4)`, or as `#1258` if its call is too long to quote.
-fn label(operation: u64, call: &str) -> String {
+pub(super) fn label(operation: u64, call: &str) -> String {
     if call.chars().count() <= TEXT_LIMIT {
         format!("#{operation} ({call})")
     } else {

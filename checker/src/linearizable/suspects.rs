@@ -16,7 +16,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::erased::AnyModel;
 use super::impasse::with_allowance;
 use super::minimal::Prefix;
-use super::reason;
+use super::{parts, reason};
 use crate::types::checker::Context;
 use crate::types::verdict::{CheckVerdict, Evidence, MinimalOperation, NonLinearizable, Validity};
 
@@ -164,9 +164,9 @@ pub(super) fn narrow<'h>(
         .filter(|operation| blamed.contains(&operation.invoke_index()))
         .map(|operation| (operation.invoke_index(), model.partition(operation)))
         .collect();
-    let mut parts: FxHashMap<Option<Value>, Vec<Operation>> = FxHashMap::default();
+    let mut by_key: FxHashMap<Option<Value>, Vec<Operation>> = FxHashMap::default();
     for operation in &operations {
-        parts.entry(model.partition(operation)).or_default().push(*operation);
+        by_key.entry(model.partition(operation)).or_default().push(*operation);
     }
     with_allowance(&Meter::new(context.budget), operations.len(), |meter| {
         let context = Context {
@@ -176,10 +176,11 @@ pub(super) fn narrow<'h>(
             ..Context::default()
         };
         for found in &mut open {
-            let part = key_of.get(&found.operation).map_or(&[][..], |key| &parts[key]);
+            let part = key_of.get(&found.operation).map_or(&[][..], |key| &by_key[key]);
             narrow_one(found, part, &context, recheck);
         }
     });
+    parts::refresh_reasons(verdict);
 }
 
 /// What the check of a partition shows once the outcome of a suspect is unknown.
@@ -229,6 +230,7 @@ fn narrow_one(
         let context = Context { budget: Budget { time, ..context.budget }, ..*context };
         results.push(mended(suspect.operation, part, &context, recheck));
     }
+    name_mending(found, &results);
     let best = results.iter().copied().max().unwrap_or(Mended::Untested);
     let is_suspect = |result: &Mended| match *result {
         Mended::Untested => true,
@@ -244,5 +246,19 @@ fn narrow_one(
     found.suspects.sort_unstable_by_key(|suspect| suspect.operation);
     if found.suspects.len() < 2 {
         found.suspects.clear();
+    }
+}
+
+/// Names the one suspect that mends the history, unless that is the blocked operation. Of an update
+/// that had completed before, it would say nothing new: a lost write mends any history.
+fn name_mending(found: &mut NonLinearizable, results: &[Mended]) {
+    let blocked = found.suspects.iter().find(|suspect| suspect.operation == found.operation);
+    let mut mending = found.suspects.iter().zip(results).filter(|(_, it)| **it == Mended::Wholly);
+    if let (Some(blocked), Some((only, _)), None) = (blocked, mending.next(), mending.next())
+        && only.operation != blocked.operation
+        && only.completed_at >= Some(blocked.invoked_at)
+    {
+        let label = reason::label(only.operation, &only.description);
+        found.what += &format!(" If {label} had timed out, there would be a legal order.");
     }
 }

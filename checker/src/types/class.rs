@@ -31,7 +31,7 @@ pub enum Class {
     PriorityQueue,
     /// A set, initially empty.
     Set,
-    /// A counter, initially 0.
+    /// A counter. The totals in its roles count from the initial value.
     Counter,
     /// A log with records at offsets 0, 1, 2, …; initially empty.
     Log,

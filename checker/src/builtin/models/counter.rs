@@ -193,14 +193,17 @@ impl Model for Counter {
     }
 
     fn class(&self) -> Option<Class> {
-        (self.initial == 0).then_some(Class::Counter)
+        Some(Class::Counter)
     }
 
     fn role<'c>(&self, call: &'c CounterCall) -> Option<ClassCall<'c>> {
+        let gained = |total: i64| total.checked_sub(self.initial);
         Some(match *call {
             CounterCall::Add(amount) => ClassCall::Add(amount),
-            CounterCall::Total(total) => ClassCall::Total(total),
-            CounterCall::AddAndTotal(amount, total) => ClassCall::AddAndTotal(amount, total),
+            CounterCall::Total(total) => ClassCall::Total(gained(total)?),
+            CounterCall::AddAndTotal(amount, total) => {
+                ClassCall::AddAndTotal(amount, gained(total)?)
+            }
         })
     }
 
