@@ -458,7 +458,11 @@ fn restore(chains: &mut Chains, script: &str) -> Result<(), String> {
         }
         let rules = chains.get_mut(chain).ok_or(format!("no chain {chain}"))?;
         match command {
-            "-I" => rules.insert(0, (rest.strip_prefix("1 ").ok_or("position")?.to_owned(), 0)),
+            "-I" => {
+                let (line, rule) = rest.split_once(' ').ok_or("position")?;
+                let line = line.parse().ok().filter(|line| (1..=rules.len() + 1).contains(line));
+                rules.insert(line.ok_or("position")? - 1, (with_mask(rule), 0));
+            }
             "-A" => rules.push((with_mask(rest), 0)),
             "-D" => {
                 let at = rules

@@ -16,8 +16,8 @@
 //! - *Resets*: random packets are answered with a TCP reset (`-j REJECT`) in `filter`.
 //!
 //! Packets traverse `filter` after `mangle`, so a partition also drops delayed packets. If two
-//! faults delay the same link, only the first one's queue gets the packets, unless the firewall is
-//! `nft`.
+//! faults delay the same link, only the later one's queue gets the packets, unless the firewall is
+//! `nft`. So each has an effect.
 //!
 //! The packet process runs as long as its command file exists. Undo removes the rules and the file,
 //! and waits until the queue is gone. If the process dies, the packets that it held are lost, and

@@ -156,6 +156,22 @@ fn messages_are_delayed_and_none_is_lost() {
 }
 
 #[test]
+fn a_delay_has_an_effect_on_a_link_that_is_delayed_already() {
+    with_sockets(|_, first, second, nemesis| {
+        for (id, delay_ms) in [(0, 5), (1, 30)] {
+            nemesis.apply(id, fault(LinkFault { delay_ms, ..LinkFault::default() })).unwrap();
+        }
+        for id in [1, 0] {
+            send_numbered(first, second, 10);
+            assert_eq!(sorted(second, 10), (0..10).collect::<Vec<u32>>());
+            let report = nemesis.undo(id).unwrap();
+            let counted = counted(&report);
+            assert!(counted.get("held back") >= Some(&10), "fault {id}: {counted:?}");
+        }
+    });
+}
+
+#[test]
 fn messages_stay_in_order_while_their_delay_grows() {
     with_sockets(|_, first, second, nemesis| {
         let growing = LinkFault { delay_ms: 200, growth_ms: 100, ..LinkFault::default() };

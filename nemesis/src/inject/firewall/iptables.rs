@@ -7,7 +7,7 @@
 use labrys_host::HostError;
 use labrys_sort::InsertAll as _;
 
-use super::{Action, Counter, Listing, PREFIX, Payload, Rule, Rules, Table, word_after};
+use super::{Action, Counter, Listing, PREFIX, Payload, Rule, Rules, Stage, Table, word_after};
 
 /// How long `iptables-restore` waits for the xtables lock.
 const LOCK_WAIT_S: u32 = 5;
@@ -115,11 +115,16 @@ impl<'a> Saved<'a> {
             }
         }
         let present: Vec<_> = self.own().map(|(position, _)| position).collect();
-        for (position, rule) in
-            self.rules.of_table(self.table).filter(|(position, _)| !present.contains(position))
+        let own = (1..).zip(self.rules.of_table(self.table));
+        for (line, (position, rule)) in own.filter(|(_, (position, _))| !present.contains(position))
         {
+            // A packet that a queue has released meets no further rule of the chain.
+            let place = match self.table.stage {
+                Stage::Mangle => format!("-I {chain} {line}"),
+                Stage::Filter => format!("-A {chain}"),
+            };
             commands.push(format!(
-                "-A {chain} {} -m comment --comment {comment}{position} -j {}",
+                "{place} {} -m comment --comment {comment}{position} -j {}",
                 matches(rule),
                 target(rule.action)
             ));
