@@ -170,7 +170,7 @@ fn the_page_names_the_node_at_fault_and_its_logs_follow_the_timeline() {
             && page.browser.text("header").contains("db 1.2.3")
     );
     let tiles = page.browser.text(".tiles").split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(tiles.contains(" 1 fault ") && tiles.contains(" 1 leader change "), "{tiles}");
+    assert!(tiles.starts_with("3 operations ") && tiles.contains(" 1 fault "), "{tiles}");
     let culprit = page.browser.text(".served .unplaceable");
     assert!(culprit.contains("n1\tleader of term 1, cut off from n2 n3"), "{culprit}");
     assert_eq!(page.browser.evaluate("$$('.diagram .leader').length"), 2);

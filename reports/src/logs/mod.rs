@@ -71,15 +71,13 @@ impl<'a> Logs<'a> {
             logs.omitted_events += events.len().saturating_sub(EVENTS_LIMIT);
             logs.lines.extend(anchors.closest(events, EVENTS_LIMIT).into_iter().map(line));
         }
-        let of_clocks = facts.faults.iter().filter(|fault| fault.family == Family::Clock);
-        let run = Run {
-            origin_ns: origin_ns(facts.inputs.history),
-            end_ns: facts.end_ns,
-            clock_fault_ns: of_clocks.map(|fault| fault.began_ns).min(),
-        };
+        let origin_ns = origin_ns(facts.inputs.history);
         let files = &facts.inputs.run.logs;
         for log in files {
-            let timed = timed(log, run);
+            let of_clock = (facts.faults.iter())
+                .filter(|fault| fault.family == Family::Clock && fault.nodes.contains(&log.node));
+            let clock_fault_ns = of_clock.map(|fault| fault.began_ns).min();
+            let timed = timed(log, Run { origin_ns, end_ns: facts.end_ns, clock_fault_ns });
             let line_bytes = (log.text.len() / timed.len().max(1)).clamp(1, LINE_LIMIT);
             let limit = LINES_LIMIT.min(LINES_BYTES / line_bytes) / files.len();
             let is_truncated = timed.len() > limit;

@@ -83,7 +83,7 @@ pub(super) struct Run {
     /// See [`origin_ns`].
     pub origin_ns: i128,
     pub end_ns: u64,
-    /// When the first fault of a clock began.
+    /// When the first fault of the node's clock began.
     pub clock_fault_ns: Option<u64>,
 }
 
@@ -112,9 +112,9 @@ pub(super) fn timed(log: &NodeLog, run: Run) -> Vec<(i64, Text<'_>)> {
             arrival,
         });
     }
-    // A buffer is written when a new line fills it, so only a slow clock makes every line late.
     let is_slow = log.arrivals.len() >= ARRIVALS_TO_JUDGE_A_CLOCK
-        && !lines.iter().any(|clues| clues.is_on_time());
+        && !lines.iter().any(Clues::is_on_time)
+        && !lines.chunk_by(|one, next| one.arrival == next.arrival).any(were_buffered);
     let doubted_from_ns =
         if is_slow { i128::MIN } else { run.clock_fault_ns.map_or(i128::MAX, i128::from) };
     let periods: Vec<_> = lines.into_iter().map(|clues| clues.placed(doubted_from_ns)).collect();
@@ -157,6 +157,18 @@ impl<'a> Clues<'a> {
         let period = by_stamp.or(arrival).unwrap_or(Period::at(i128::MAX));
         (period, Text { line, is_moved: by_stamp.is_none() })
     }
+}
+
+/// Returns whether lines that arrived together were written over a longer time. A clock that is
+/// behind would not cause that.
+fn were_buffered(lines: &[Clues<'_>]) -> bool {
+    let mut stamps = lines.iter().filter_map(|clues| clues.stamp);
+    let (Some(first), Some(last), Some(arrival)) =
+        (stamps.next(), stamps.next_back(), lines[0].arrival)
+    else {
+        return false;
+    };
+    last.from_ns - first.to_ns > arrival.to_ns - arrival.from_ns + TOLERANCE_NS
 }
 
 /// Returns the period in which the line with this 1-based number arrived, if that is known.
@@ -356,6 +368,11 @@ mod tests {
     fn lines_from_a_buffer_keep_their_timestamps_and_those_of_a_slow_clock_do_not() {
         let buffered = [("33:57.000", 9_000), ("", 9_000), ("33:59.000", 9_000)];
         assert_eq!(placed(&buffered, None), [1_000, 1_000, 3_000]);
+        let stamps: Vec<String> = (10..22).map(|second| format!("34:{second}.000")).collect();
+        let in_pairs =
+            (0..).zip(&stamps).map(|(line, stamp)| (&**stamp, 16_000 + line / 2 * 2_000));
+        let times = placed(&in_pairs.collect::<Vec<_>>(), None);
+        assert!(times.iter().copied().eq((14..26).map(|second| second * 1_000)), "{times:?}");
         let stamps = ["33:57.000", "33:58.000", "33:59.000", "34:00.000", "34:01.000"];
         let slow: Vec<_> = stamps.into_iter().zip([4_000, 5_000, 6_000, 7_000, 8_000]).collect();
         assert_eq!(placed(&slow, None), [-4_000, -5_000, -6_000, -7_000, -8_000]);
