@@ -19,6 +19,7 @@ use labrys_run::campaign_file::CampaignFile;
 use labrys_run::doctor::missing_families;
 use labrys_run::swarm::Style;
 use labrys_sanitize::shell;
+use labrys_seed::Seed;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -115,19 +116,26 @@ pub fn print_caveats(runs: &[RunResult], system: &System) {
 
 /// Returns a line with the styles of the runs, and the changes of leader that they have seen.
 pub fn line_of_styles(runs: &[RunResult]) -> String {
-    let mut styles: BTreeMap<Style, usize> = BTreeMap::new();
+    let mut styles: BTreeMap<Style, Vec<Seed>> = BTreeMap::new();
     let mut leader_changes = None;
     for directory in runs.iter().filter_map(|run| run.directory().ok()) {
-        if let Some(style) = directory.read_config().ok().as_ref().and_then(Style::of) {
-            *styles.entry(style).or_default() += 1;
+        if let Ok(config) = directory.read_config()
+            && let Some(style) = Style::of(&config)
+        {
+            styles.entry(style).or_default().push(config.seed);
         }
         let coverage = directory.read_verdict().ok().and_then(|verdict| verdict.coverage);
         if let Some(changes) = coverage.and_then(|coverage| coverage.leader_changes) {
             *leader_changes.get_or_insert(0) += changes;
         }
     }
-    let styles: Vec<_> =
-        styles.iter().map(|(style, count)| format!("{count} with {style}")).collect();
+    let words = |(style, seeds): (&Style, &Vec<Seed>)| match seeds.iter().map(|seed| seed.0).min() {
+        Some(first) if styles.len() > 1 => {
+            format!("{} with {style} (first: seed {first})", seeds.len())
+        }
+        Some(_) | None => format!("{} with {style}", seeds.len()),
+    };
+    let styles: Vec<_> = styles.iter().map(words).collect();
     let changes = leader_changes.map(|count| match count {
         1 => "1 change of leader".to_owned(),
         count => format!("{count} changes of leader"),

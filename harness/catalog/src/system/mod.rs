@@ -181,8 +181,17 @@ impl System {
         self.check_workload(&config.workload).map_err(|problem| invalid("--workload", problem))?;
         self.check_isolation_level(config).map_err(|problem| invalid("--consistency", problem))?;
         self.check_commands(config)?;
-        if config.fault_kinds()?.iter().any(FaultKind::is_handovers) && !self.knows_leaders() {
-            return Err(invalid("--nemesis", format!("`handovers`: {}", self.why_no_leaders())));
+        if config.fault_kinds()?.iter().any(FaultKind::is_handovers) {
+            if !self.knows_leaders() {
+                return Err(invalid(
+                    "--nemesis",
+                    format!("`handovers`: {}", self.why_no_leaders()),
+                ));
+            }
+            if config.nodes < 3 && config.faults.0.is_empty() {
+                let problem = "`handovers` need a majority without the leader. Use --nodes 3";
+                return Err(invalid("--nemesis", problem));
+            }
         }
         Variables::check_spelling(
             &config.command.join(" "),

@@ -124,7 +124,9 @@ fn a_workload_of_weight_zero_is_left_out_only_among_many_others() {
 fn values_are_stratified_within_a_block() {
     let mut pairs = BTreeSet::new();
     for first in (0..300).step_by(10) {
-        let runs: Vec<TestConfig> = (first..first + 10).map(|seed| resolved("", seed)).collect();
+        // Half of the runs of leases have a fixed size.
+        let of_seed = |seed| resolved("workload = 'register'", seed);
+        let runs: Vec<TestConfig> = (first..first + 10).map(of_seed).collect();
         let large = runs.iter().skip(1).step_by(2).filter(|run| run.nodes == 5).count();
         assert!((2..=3).contains(&large), "half of the five odd seeds, from seed {first}");
         let is_plain = |run: &&TestConfig| run.option.contains(&"reads=plain".to_owned());
@@ -263,6 +265,16 @@ fn simulated_runs_have_faults_at_messages_only_with_several_roles() {
     assert_eq!(message_kinds(roles, "testbed = 'sim'"), BTreeSet::from(all));
     assert_eq!(message_kinds(roles, ""), BTreeSet::new());
     assert_eq!(message_kinds("start = ['x']", "testbed = 'sim'"), BTreeSet::new());
+}
+
+#[test]
+fn half_of_the_runs_of_leases_only_pause_the_leader_of_a_small_cluster() {
+    let runs = (0..100).map(|seed| resolved("workload = 'lease'", seed));
+    let paused =
+        |run: &TestConfig| run.nemesis.iter().all(|kind| kind.starts_with("pause:leader="));
+    let sizes: Vec<_> = runs.filter(paused).map(|run| (run.nodes, run.key_count)).collect();
+    assert!((45..=55).contains(&sizes.len()), "{}", sizes.len());
+    assert!(sizes.iter().all(|size| *size == (3, 3)), "{sizes:?}");
 }
 
 #[test]
