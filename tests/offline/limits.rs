@@ -63,7 +63,7 @@ fn with_value(value: &str) -> [(&'static str, String); 6] {
 
 /// Returns a table of less than a megabyte whose events need more than the limit.
 fn many_rows() -> String {
-    "op,value,start,end\n".to_owned() + &"write,1,0,1\n".repeat(80_000)
+    "op,value,start,end\n".to_owned() + &"put,1,0,1\n".repeat(99_000)
 }
 
 #[requires("prlimit")]
