@@ -950,6 +950,17 @@
     });
   }
 
+  /** Keeps the target of a link below the navigation bar, which has several rows in a narrow window. */
+  function scrollPastNavigation() {
+    const bar = document.querySelector("nav");
+    if (!bar) return;
+    const fit = () => {
+      document.documentElement.style.scrollPaddingTop = `${bar.offsetHeight + 10}px`;
+    };
+    fit();
+    window.addEventListener("resize", fit);
+  }
+
   function start() {
     const data = Columns.decode(document.getElementById("timeline-data").textContent);
     status.operations = String(data.count);
@@ -964,6 +975,7 @@
     document.documentElement.classList.add("interactive");
     connectRows(timeline);
     copyButton();
+    scrollPastNavigation();
     status.timeline = "ready";
     followed?.scrollIntoView({ block: "start" });
   }
