@@ -17,7 +17,7 @@
 //!
 //! Packets traverse `filter` after `mangle`, so a partition also drops delayed packets. If two
 //! faults delay the same link, only the later one's queue gets the packets, unless the firewall is
-//! `nft`. So each has an effect.
+//! `nft`. The earlier one has no effect there meanwhile.
 //!
 //! The packet process runs as long as its command file exists. Undo removes the rules and the file,
 //! and waits until the queue is gone. If the process dies, the packets that it held are lost, and

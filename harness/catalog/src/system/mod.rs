@@ -189,7 +189,7 @@ impl System {
                 ));
             }
             if config.nodes < 3 && config.faults.0.is_empty() {
-                let problem = "`handovers` need a majority without the leader. Use --nodes 3";
+                let problem = "`handovers` need at least three nodes, to have a majority left";
                 return Err(invalid("--nemesis", problem));
             }
         }
