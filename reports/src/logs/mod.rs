@@ -196,7 +196,8 @@ fn describe(event: EventRef<'_>, seen: Observation) -> Option<String> {
 fn readable(Text { line, is_moved }: Text<'_>) -> String {
     let line = secrets::mask(line).replace('\t', " ");
     let Ok(serde_json::Value::Object(mut fields)) = serde_json::from_str(&line) else {
-        let rest = timestamp(&line).filter(|_| !is_moved).and_then(|(_, at)| {
+        let repeated = if is_moved { None } else { timestamp(&line) };
+        let rest = repeated.and_then(|(_, at)| {
             let after = line.get(at.end..)?;
             let after = after.strip_prefix('Z').unwrap_or(after).trim_start();
             Some(format!("{}{after}", line.get(..at.start)?))

@@ -106,11 +106,8 @@ pub(super) fn timed(log: &NodeLog, run: Run) -> Vec<(i64, Text<'_>)> {
             && lines
                 .last()
                 .is_some_and(|last: &Clues<'_>| last.stamp.is_none() || last.arrival != arrival);
-        lines.push(Clues {
-            line,
-            stamp: stamp.filter(|_| !is_apart || arrival.is_none()),
-            arrival,
-        });
+        let stamp = if is_apart && arrival.is_some() { None } else { stamp };
+        lines.push(Clues { line, stamp, arrival });
     }
     let is_slow = log.arrivals.len() >= ARRIVALS_TO_JUDGE_A_CLOCK
         && !lines.iter().any(Clues::is_on_time)

@@ -247,8 +247,7 @@ mod tests {
             assert_ne!(bug.test, bug.control, "{name}");
             for flag in bug.test.split_whitespace().step_by(2) {
                 assert!(
-                    ["--system", "--workload", "--option", "--nodes", "--fail-fast=false"]
-                        .contains(&flag),
+                    ["--system", "--workload", "--option", "--nodes"].contains(&flag),
                     "{name}: {flag}"
                 );
             }
