@@ -427,8 +427,9 @@ impl Description {
         Ok(description)
     }
 
-    /// Returns the node program as written in `start`, or else that of the first role. Empty if all
-    /// nodes run images, if there is no `start`, or if its program is a variable.
+    /// Returns the program that a version or an upgrade replaces: the one in `start`, or else the
+    /// first role's that is not built in. Empty if all nodes run images, if there is no `start`, or
+    /// if its program is a variable.
     pub fn program(&self) -> &str {
         let programs = self.programs();
         match self.start.first() {
@@ -437,12 +438,15 @@ impl Description {
         }
     }
 
-    /// Returns the program of each role that does not run an image, unless it is a variable.
+    /// Returns the program of each role that does not run an image, unless it is a variable. Those
+    /// of built-in systems come last, because the description only depends on them.
     pub(super) fn programs(&self) -> Vec<&str> {
         if self.image.is_some() {
             return Vec::new();
         }
         let roles = self.roles.values().filter(|role| role.image.is_none());
+        let own = roles.clone().filter(|role| role.system.is_none());
+        let roles = own.chain(roles.filter(|role| role.system.is_some()));
         let mut lines: Vec<_> =
             roles.map(|role| role.start.as_ref().unwrap_or(&self.start)).collect();
         if self.roles.is_empty() {

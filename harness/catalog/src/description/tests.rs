@@ -258,6 +258,18 @@ fn options_choose_images() {
 }
 
 #[test]
+fn a_version_replaces_the_program_of_an_own_role_and_not_of_a_built_in_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("system.toml");
+    for name in ["api", "web"] {
+        let text = format!("roles.db.system = 'redis'\nroles.{name}.start = ['my-service']");
+        std::fs::write(&path, text).unwrap();
+        let system = crate::load::find(path.to_str().unwrap()).unwrap();
+        assert_eq!(system.description.program(), "my-service", "{name}");
+    }
+}
+
+#[test]
 fn the_advice_for_a_missing_program_is_that_of_its_role() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("system.toml");
