@@ -4,7 +4,7 @@ use std::fs;
 
 use labrys_prerequisites::requires;
 
-use crate::common::{run, verdict};
+use crate::common::{USAGE, run, verdict};
 use crate::ssh::Machines;
 
 #[test]
@@ -20,6 +20,13 @@ fn every_third_default_run_of_the_store_has_many_leaders_and_says_so() {
     for family in ["partition", "network", "disk", "power-cut"] {
         assert!(schedule.contains(&format!(r#""kind":"{family}""#)), "no {family}: {schedule}");
     }
+}
+
+#[test]
+fn handovers_are_refused_if_no_majority_would_be_left() {
+    let home = tempfile::tempdir().unwrap();
+    run(home.path(), "sim --nemesis handovers --nodes 2")
+        .expect_one_clear_error(USAGE, &["--nemesis", "at least three nodes"]);
 }
 
 #[requires("root", "sshd")]
