@@ -70,3 +70,12 @@ fn the_numbers_and_booleans_of_a_spreadsheet_are_refused_for_their_cause() {
         run(directory.path(), "check h.csv").expect_code(USAGE).expect_words(&[cause]);
     }
 }
+
+#[test]
+fn a_function_that_the_model_lacks_is_refused_with_its_line() {
+    let directory = tempfile::tempdir().unwrap();
+    let table = format!("Run 7\n\n{}", CLEAN.replace("write,8", "wirte,8"));
+    std::fs::write(directory.path().join("h.csv"), table).unwrap();
+    run(directory.path(), "check h.csv --model register")
+        .expect_one_clear_error(USAGE, &["h.csv:5:1: ", "wirte"]);
+}

@@ -395,14 +395,14 @@ pub fn of_checker(error: &CheckError, found: &Found, spec: &CheckSpec) -> String
         | CheckError::Convention { .. } => return message,
     };
     let input = if is_on_disk(found) { Input::load(&found.files, &spec.read).ok() } else { None };
-    if let (Some(input), Some(offset)) = (&input, offset) {
+    let shown = offset.or_else(|| input.as_ref()?.offset_of_event(event?, &spec.read));
+    if let (Some(input), Some(offset)) = (&input, shown) {
         message = format!("{}: {error}", input.location(offset));
     }
     if !remedies.is_empty() {
         message += &command_advice(remedies, found, spec);
     }
     let Some(input) = input else { return message };
-    let shown = offset.or_else(|| input.offset_of_event(event?, &spec.read));
     if remedies.is_empty() {
         message + &filter_advice(&input, shown, found, spec)
     } else {
