@@ -169,6 +169,10 @@ fn is_root() -> bool {
 }
 
 pub fn is_installed(program: &str) -> bool {
+    // A package without files of its own, such as python3-venv, has only a link to a directory.
+    if Path::new(program).is_absolute() {
+        return Path::new(program).symlink_metadata().is_ok();
+    }
     program_directories().iter().any(|directory| directory.join(program).is_file())
 }
 
