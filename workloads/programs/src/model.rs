@@ -112,9 +112,10 @@ fn search<'p, 'h>(
     context: &Context<'p>,
 ) -> Result<CheckVerdict, Stop> {
     let program = model.program;
+    let of_rechecks = program.without_process();
     loop {
         let recheck = |mended: &[Operation], changed, context: &Context<'_>| {
-            check_mended(model, mended, changed, context)
+            check_mended(model, &of_rechecks, mended, changed, context)
         };
         let verdict = check_with(model, operations, context, &recheck)
             .map_err(|error| Failure::from(error.to_string()))?;
@@ -134,24 +135,27 @@ fn search<'p, 'h>(
     }
 }
 
-/// See [`linearizable::Recheck`]. It takes a new process, because the program may fail on an
+/// See [`linearizable::Recheck`]. `program` has processes of its own, because it may fail on an
 /// operation without a result, and that must not affect the verdict on the `original` history.
 fn check_mended(
     original: &ProgramModel,
+    program: &Program,
     operations: &[Operation],
     changed: u64,
     context: &Context<'_>,
 ) -> Option<CheckVerdict> {
-    let checked =
-        ProgramModel::new(original.program, operations, context.budget).and_then(|mut model| {
-            let verdict = search(&mut model, operations, context)?;
-            model.expect_running().map(|()| (model, verdict))
-        });
+    let checked = ProgramModel::new(program, operations, context.budget).and_then(|mut model| {
+        let verdict = search(&mut model, operations, context)?;
+        model.expect_running().map(|()| (model, verdict))
+    });
     let (model, verdict) = match checked {
         Ok(checked) => checked,
         Err(Stop::OutOfTime) => return Some(out_of_budget(Linearizable::NAME, "")),
         Err(Stop::Failed(_)) => return None,
     };
+    if let Some(first) = model.servers[0].lock().unwrap_or_else(PoisonError::into_inner).take() {
+        first.worker.release();
+    }
     let Call { operation, was_accepted, .. } = &model.calls[*model.call_of.get(&changed)? as usize];
     let changes = |other: &Call| {
         other.operation.f() == operation.f() && other.has_changed_state.load(Ordering::Relaxed)

@@ -129,7 +129,7 @@ pub struct Program {
     pub(crate) hello: Hello,
     /// Additional environment variables of the processes that are started from now on.
     pub environment: Vec<(&'static str, PathBuf)>,
-    /// A process that has only answered `hello`, and is used in place of the next to be started.
+    /// A process that is past `hello`, and is used in place of the next to be started.
     waiting: Arc<Mutex<Option<Process>>>,
 }
 
@@ -139,7 +139,25 @@ impl Program {
     /// # Errors
     /// Fails if it cannot be started or does not respond according to the protocol.
     pub fn load(path: impl AsRef<Path>) -> Result<Program, ProgramError> {
-        Ok(Program { waiting: Arc::default(), ..Program::load_running(path)? })
+        Ok(Program::load_running(path)?.without_process())
+    }
+
+    /// Returns the same program, which shares no process with this one.
+    pub(crate) fn without_process(&self) -> Program {
+        Program { waiting: Arc::default(), ..self.clone() }
+    }
+
+    /// Keeps the `process` of a model for the next check, if it can take other operations under
+    /// the same IDs. The protocol does not ask that of a program, but [`PYTHON_HOST`] can, and
+    /// Python takes far longer to start than to check a short history.
+    pub(crate) fn reuse(&self, process: Process) {
+        if self.is_python() {
+            *self.waiting.lock().unwrap_or_else(PoisonError::into_inner) = Some(process);
+        }
+    }
+
+    fn is_python(&self) -> bool {
+        self.path.extension().is_some_and(|extension| extension == "py")
     }
 
     /// Like [`Program::load`], but keeps the process for the first check.
@@ -196,7 +214,7 @@ impl Program {
             return Ok((process, hello));
         }
         let (mut command, first_request, hint);
-        if self.path.extension().is_some_and(|extension| extension == "py") {
+        if self.is_python() {
             command = Command::new("python3");
             // A fixed hash seed keeps the order of sets, and with it the report, the same in every
             // run.

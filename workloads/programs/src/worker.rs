@@ -107,6 +107,13 @@ impl<'p> Worker<'p> {
         }
     }
 
+    /// Offers the process to the next check of the program, unless it has stopped.
+    pub fn release(self) {
+        if let Ok(process) = self.process {
+            self.program.reuse(process);
+        }
+    }
+
     /// Returns the number of steps that the next request should have at most.
     pub fn max_steps(&self) -> usize {
         (REQUEST_TIME.div_duration_f64(self.pace.per_step) as usize).clamp(1, self.pace.max_steps)

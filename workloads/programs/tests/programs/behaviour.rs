@@ -59,6 +59,32 @@ fn a_counterexample_is_minimal_and_uses_the_descriptions_of_the_model() {
 
 #[requires("python3")]
 #[test]
+fn the_suspects_of_many_violations_are_tried_in_one_process() {
+    let directory = tempfile::tempdir().unwrap();
+    let starts = directory.path().join("starts");
+    let counter = format!(
+        "with open({starts:?}, 'a') as file: file.write('.')
+initial = 0
+def partition(op): return op.key
+def step(state, op):
+    if op.unknown or op.result == state + op.value:
+        yield state + op.value"
+    );
+    let add = |key: u64, total: u64| json!({"f": "add", "key": key, "value": 1, "result": total});
+    // The second total is wrong. Only a check without the first one shows that this is right.
+    let operations: Vec<_> = (0..20).flat_map(|key| [1, 7, 3].map(|sum| add(key, sum))).collect();
+    let verdict = python(&counter, &history(&operations)).unwrap();
+    let blamed = |evidence: &Evidence| match evidence {
+        Evidence::NonLinearizable(found) => (found.operation % 6, found.suspects.len()),
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(verdict.all_evidence().map(blamed).collect::<Vec<_>>(), [(2, 0); 20]);
+    // One answers `hello`, one checks the history, and one tries the suspects.
+    assert_eq!(std::fs::read_to_string(starts).unwrap(), "...");
+}
+
+#[requires("python3")]
+#[test]
 fn a_function_that_the_model_never_accepts_is_pointed_out() {
     let has_hint = |source: &str| {
         let operations = [json!({"f": "write", "value": 1}), json!({"f": "read", "result": null})];
