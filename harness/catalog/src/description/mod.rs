@@ -427,26 +427,33 @@ impl Description {
         Ok(description)
     }
 
-    /// Returns the program that a version or an upgrade replaces: the one in `start`, or else the
-    /// first role's that is not built in. Empty if all nodes run images, if there is no `start`, or
-    /// if its program is a variable.
+    /// Returns the node program as written in `start`, or else that of the first role. Empty if all
+    /// nodes run images, if there is no `start`, or if its program is a variable.
     pub fn program(&self) -> &str {
-        let programs = self.programs();
+        let mut programs = self.programs();
+        // Another version is one of the user's own program, and not of a database that it uses.
+        if self.versions.is_some() || self.upgrade_to.is_some() {
+            let own = self.programs_of(|role| role.system.is_none());
+            if !own.is_empty() {
+                programs = own;
+            }
+        }
         match self.start.first() {
             Some(common) if programs.contains(&common.as_str()) => common,
             _ => programs.first().copied().unwrap_or_default(),
         }
     }
 
-    /// Returns the program of each role that does not run an image, unless it is a variable. Those
-    /// of built-in systems come last, because the description only depends on them.
+    /// Returns the program of each role that does not run an image, unless it is a variable.
     pub(super) fn programs(&self) -> Vec<&str> {
+        self.programs_of(|_| true)
+    }
+
+    fn programs_of(&self, is_chosen: fn(&Role) -> bool) -> Vec<&str> {
         if self.image.is_some() {
             return Vec::new();
         }
-        let roles = self.roles.values().filter(|role| role.image.is_none());
-        let own = roles.clone().filter(|role| role.system.is_none());
-        let roles = own.chain(roles.filter(|role| role.system.is_some()));
+        let roles = self.roles.values().filter(|role| role.image.is_none() && is_chosen(role));
         let mut lines: Vec<_> =
             roles.map(|role| role.start.as_ref().unwrap_or(&self.start)).collect();
         if self.roles.is_empty() {

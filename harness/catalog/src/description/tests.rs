@@ -261,11 +261,19 @@ fn options_choose_images() {
 fn a_version_replaces_the_program_of_an_own_role_and_not_of_a_built_in_one() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("system.toml");
-    for name in ["api", "web"] {
-        let text = format!("roles.db.system = 'redis'\nroles.{name}.start = ['my-service']");
-        std::fs::write(&path, text).unwrap();
+    let versions = "versions = { install = ['true'], program = '{directory}/my-service' }";
+    for (name, other_version, expected) in [
+        ("api", "upgrade-to = '/opt/my-service'", "my-service"),
+        ("web", "upgrade-to = '/opt/my-service'", "my-service"),
+        ("web", versions, "my-service"),
+        // Only this program is uploaded to other machines.
+        ("web", "", "labrys-store"),
+    ] {
+        let roles =
+            format!("roles.db.system = 'labrys-store'\nroles.{name}.start = ['my-service']");
+        std::fs::write(&path, format!("{other_version}\n{roles}")).unwrap();
         let system = crate::load::find(path.to_str().unwrap()).unwrap();
-        assert_eq!(system.description.program(), "my-service", "{name}");
+        assert_eq!(system.description.program(), expected, "{name}: {other_version}");
     }
 }
 
