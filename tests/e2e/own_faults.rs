@@ -37,20 +37,24 @@ fn etcd() -> TempDir {
     project(&[("faults.py", &example("faults.py")), ("replace.toml", &example("replace.toml"))])
 }
 
+/// Returns the first run of `command` that replaces a member. A partition can make the fault give
+/// up in each of its few turns.
+fn replace_a_member(project: &Path, command: &str) -> Finished {
+    search_seeds(10, "a member is replaced", |seed| {
+        let finished = run(project, &format!("{command} --seed {seed}"));
+        assert_ne!(finished.code, Some(INVALID), "{}", finished.printed());
+        let counts = ["apply restart-empty", "apply partition"].map(|step| count(project, step));
+        let has_given_up = finished.printed().contains("replace-member gave up");
+        if counts.contains(&0) || has_given_up { Err(finished) } else { Ok(finished) }
+    })
+}
+
 #[requires("etcd", "etcdctl", "python3")]
 #[test]
 fn the_simulator_replays_the_replacement_of_a_member() {
     let project = etcd();
     let project = project.path();
-    let replaced = search_seeds(10, "a member is replaced", |seed| {
-        let sim = format!("sim replace.toml --seed {seed} --time-limit 10s --rate 10");
-        // A partition can make the fault give up in each of its few turns.
-        let finished = run(project, &sim);
-        assert_ne!(finished.code, Some(INVALID), "{}", finished.printed());
-        let counts = ["apply restart-empty", "apply partition"].map(|step| count(project, step));
-        let has_given_up = finished.printed().contains("replace-member gave up");
-        if counts.contains(&0) || has_given_up { Err(finished) } else { Ok(finished) }
-    });
+    let replaced = replace_a_member(project, "sim replace.toml --time-limit 10s --rate 10");
     replaced.expect_code(0).expect_words(&["replace-member", "partition"]);
     run(project, "sim labrys-runs/latest/test.toml")
         .expect_words(&["identical to the recorded run"]);
@@ -61,8 +65,7 @@ fn the_simulator_replays_the_replacement_of_a_member() {
 #[ignore = "slow: a real cluster of etcd"]
 fn a_member_is_replaced_on_real_nodes() {
     let project = etcd();
-    run(project.path(), "test replace.toml --seed 1").expect_code(0);
-    assert!(count(project.path(), "apply restart-empty") > 0);
+    replace_a_member(project.path(), "test replace.toml").expect_code(0);
 }
 
 /// A service that keeps nothing itself, and exits when it loses its storage.

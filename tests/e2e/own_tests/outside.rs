@@ -33,7 +33,8 @@ fn the_python_package_works_without_a_wheel() {
     let lines = r#"python3 -m venv .venv && .venv/bin/pip install -q pytest
         cp -r "$CHECKOUT/sdk/python/labrys" .venv/lib/python*/site-packages
         echo 'pytest_plugins = ["labrys.pytest_plugin"]' > conftest.py
-        .venv/bin/pytest -k restart && .venv/bin/pytest -k spare --labrys-sim"#;
+        .venv/bin/pytest test_scenarios.py -k restart &&
+        .venv/bin/pytest test_scenarios.py -k spare --labrys-sim"#;
     let printed = script(&project, lines).expect_code(0).printed();
     assert_eq!(printed.matches("1 passed").count(), 2, "{printed}");
 }
