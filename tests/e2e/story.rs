@@ -107,9 +107,14 @@ fn a_power_cut_says_what_it_discarded_and_is_first_tried_alone() {
     let sentence = "the rename of data/data.new to data/data.json was undone, because its \
                     directory was not synced";
     // Keys are soon replaced, so no later write hides the loss from the final reads.
-    let test = "sim --system . --swarm false --nodes 1 --rate 30 --concurrency 2 --seed 1 --faults \
+    let test = "sim --system . --swarm false --nodes 1 --rate 30 --concurrency 2 --faults \
                 plan.toml --time-limit 9s --unique-values true --ops-per-key 6";
-    run(home.path(), test).expect_code(INVALID).expect_words(&[&format!("on n1: {sentence}")]);
+    // The cut undoes only the last write, which may not have been acknowledged yet.
+    let lost = crate::common::search_seeds(10, "an acknowledged write is lost", |seed| {
+        let finished = run(home.path(), &format!("{test} --seed {seed}"));
+        if finished.code == Some(0) { Err(finished) } else { Ok(finished) }
+    });
+    lost.expect_code(INVALID).expect_words(&[&format!("on n1: {sentence}")]);
     let page = fs::read_to_string(home.path().join("labrys-runs/latest/report/index.html"));
     assert!(page.unwrap().contains(&format!("power cut: {sentence}")));
     let shrunk = run(home.path(), "shrink labrys-runs/latest --runs 1 --repeat 1").expect_code(0);
