@@ -13,9 +13,8 @@ use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use crate::case::{Case, Results};
-use crate::common::{INVALID, run};
 use crate::history::{Operation, Outcome, Start};
-use crate::planted::expect_culprit;
+use crate::planted::{expect_culprit, explained_by_own_model};
 use crate::table::Subject;
 use crate::writers::Style;
 use crate::{seeds, table};
@@ -180,13 +179,12 @@ fn history(model: &Own, seed: Seed) -> (String, u64) {
 #[requires("python3")]
 fn a_changed_result_is_marked_under_models_of_a_user() {
     let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("model.py");
     for model in &OWN {
-        fs::write(directory.path().join("model.py"), model.source).unwrap();
+        fs::write(&path, model.source).unwrap();
         for number in 0..3 {
             let (text, wrong) = history(model, Seed(number).fork(model.source));
-            fs::write(directory.path().join("history.csv"), &text).unwrap();
-            let finished = run(directory.path(), "check history.csv --model model.py");
-            let summary = finished.expect_code(INVALID).printed();
+            let summary = explained_by_own_model(&path, &text);
             expect_culprit(&summary, wrong).unwrap_or_else(|problem| panic!("{problem}\n{text}"));
         }
     }

@@ -15,11 +15,13 @@ mod script;
 pub mod system;
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use labrys_checker::verdict::{Evidence, UnknownKind, Validity, Verdict};
 use labrys_checker::{Budget, CheckSpec, Context, ModelId};
 use labrys_history::{History, read_bytes};
+use labrys_programs::Model;
 use labrys_reports::summary::{self, Colour};
 use labrys_reports::{Inputs, RunDescription};
 use labrys_seed::Seed;
@@ -74,6 +76,21 @@ pub fn expect_culprit(summary: &str, culprit: u64) -> Result<(), String> {
     } else {
         Err(format!("the culprit is #{culprit}:\n{summary}"))
     }
+}
+
+/// Returns the summary of a `history` that is invalid under the Python model at `path`. Unlike
+/// `labrys check`, this has no time limit, so a busy machine cannot cut the explanation short.
+pub fn explained_by_own_model(path: &Path, history: &str) -> String {
+    let model = Model::load(path.to_str().unwrap()).unwrap();
+    let mut spec = CheckSpec { model: Some(model.name), ..CheckSpec::default() };
+    (spec.read.literal, spec.read.keep_fields) = (true, true);
+    let read = read_bytes(history.as_bytes(), "history", &spec.read).unwrap();
+    let history = read.history.timed_from_start();
+    let verdict =
+        labrys_import::check_with(&history, &spec, &model.checkers, &Context::default()).unwrap();
+    assert_eq!(verdict.validity, Validity::Invalid);
+    let inputs = Inputs { history: &history, verdict: &verdict, run: &RunDescription::default() };
+    summary::text(&inputs, None, Colour::Never)
 }
 
 fn counterexample(evidence: &Evidence) -> BTreeSet<u64> {

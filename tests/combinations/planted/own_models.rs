@@ -6,8 +6,7 @@ use labrys_checker::ModelId;
 use labrys_prerequisites::requires;
 use labrys_seed::Seed;
 
-use super::{expect_culprit, listed, rows};
-use crate::common::{INVALID, run};
+use super::{expect_culprit, explained_by_own_model, listed, rows};
 
 const REGISTER: &str = r#"
 initial = None
@@ -31,20 +30,19 @@ def step(state, op):
         yield state[1:]
 "#;
 
-/// Checks that `labrys check` marks the culprit of each anomaly of `model`, and shows the
+/// Checks that the summary marks the culprit of each anomaly of `model`, and shows the
 /// operations that were planted before it.
 fn expect_culprits(model: ModelId, source: &str) {
     let directory = tempfile::tempdir().unwrap();
-    fs::write(directory.path().join("model.py"), source).unwrap();
+    let path = directory.path().join("model.py");
+    fs::write(&path, source).unwrap();
     let rows = rows::of(model);
     let mut failures = Vec::new();
     // A proof from independent values cannot use a dequeue that found nothing, so it blames the
     // next one that passes over the lost value.
     for plant in rows.plants.iter().filter(|plant| plant.name != "lost value") {
         let history = (rows.record)(plant, false, Seed(0).fork(plant.name));
-        fs::write(directory.path().join("history.edn"), &history.text).unwrap();
-        let finished = run(directory.path(), "check history.edn --model model.py");
-        let summary = finished.expect_code(INVALID).printed();
+        let summary = explained_by_own_model(&path, &history.text);
         let mut result = expect_culprit(&summary, history.culprit);
         if !listed(&summary, "").contains(&history.needed) {
             result = Err(format!("#{} is not shown:\n{summary}", history.needed));
