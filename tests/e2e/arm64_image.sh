@@ -5,10 +5,7 @@
 set -eu
 cache=$1 target=aarch64-unknown-linux-gnu
 mkdir -p "$cache"
-if [ -d "$cache/rust" ] || ! rustup target add $target; then
-    [ -d "$cache/rust" ] || micromamba create -qy -p "$cache/rust" -c conda-forge rust=1.94 rust-std-$target
-    PATH=$cache/rust/bin:$PATH
-fi
+rustup target add $target
 CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc RUSTFLAGS='-C target-feature=+crt-static -C strip=symbols' \
     cargo build --quiet --target $target --target-dir "$cache/target" --package labrys --no-default-features
 install -D -t "$cache/release/bin" "$cache/target/$target/debug/labrys" "$cache/target/$target/debug/labrys-store"
