@@ -428,6 +428,28 @@ fn nodes_on_machines_get_the_files_of_their_description() {
 
 #[requires("root", "sshd")]
 #[test]
+fn the_store_is_uploaded_beside_a_role_with_another_program() {
+    let machines = Machines::three();
+    // No search finds this name, here or on the machines.
+    let store = machines.path("renamed-store");
+    fs::rename(machines.path("labrys-store"), &store).unwrap();
+    let options = "--system mixed.toml --nemesis none --time-limit 2s";
+    // In each of these, the node program is `sleep`.
+    for (role, top) in [("app", ""), ("web", "upgrade-to = 'sleep'")] {
+        let system = format!(
+            "{top}\nclient = {{ etcd = {{}} }}\n\
+             roles.db = {{ system = 'labrys-store', clients = true }}\n\
+             roles.{role}.start = ['sleep', '999']"
+        );
+        machines.write("mixed.toml", &system);
+        let mut test = machines.labrys(&format!("{TEST} {options}"));
+        finish(test.env("LABRYS_STORE_BINARY", &store)).expect_code(0);
+    }
+    machines.expect_clean("a store beside another role");
+}
+
+#[requires("root", "sshd")]
+#[test]
 fn an_attached_cluster_gets_only_allowed_faults_and_survives() {
     let machines = Machines::start();
     // Starts the cluster without Labrys. `/run/store.pid` holds a node's PID, and `/run/start.sh`

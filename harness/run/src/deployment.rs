@@ -64,7 +64,7 @@ impl Deployment {
         };
         std::fs::create_dir_all(directory.nodes())?;
         let (upload, upload_warning) = if config.capabilities().uploads_system() {
-            system.upload(config, &program)?
+            system.upload(config)?
         } else {
             Default::default()
         };

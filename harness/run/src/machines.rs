@@ -2,7 +2,7 @@
 //! without starting a run.
 
 use anyhow::Result;
-use labrys_catalog::system::{System, is_our_own};
+use labrys_catalog::system::System;
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{InboundCut, TestConfig};
 use labrys_faults::types::{Family, Schedule};
@@ -22,7 +22,7 @@ pub(crate) fn build(
     schedule: &Schedule,
     directory: &RunDirectory,
     run_tag: &RunTag,
-    upload: Upload<'_>,
+    upload: Upload,
 ) -> Result<Box<dyn Testbed>> {
     let inventory = config.hosts.first(config.all_nodes());
     let connect = || -> Result<Box<dyn Testbed>> {
@@ -63,23 +63,17 @@ pub fn examine(config: &TestConfig, system: &System) -> Result<Diagnosis> {
     }
     let unpacked = tempfile::tempdir()?;
     let system = system.unpacked(unpacked.path())?;
-    let program = config
-        .capabilities()
-        .uploads_system()
-        .then(|| system.program_for_machines())
-        .transpose()?;
+    let mut upload = Upload::default();
+    if config.capabilities().uploads_system() {
+        // This reports a program that is missing here.
+        system.program_for_machines()?;
+        upload.program = system.uploaded_program()?;
+    }
     let request = SshRequest {
         config: SshTestbedConfig::new(inventory, &format!("doctor-{}", config.seed))?,
         run_tag: "doctor".parse()?,
         needs,
-        upload: Upload {
-            program: if is_our_own(system.description.program()) {
-                program.as_deref()
-            } else {
-                None
-            },
-            ..Upload::default()
-        },
+        upload,
     };
     request.examine()
 }

@@ -266,7 +266,6 @@ fn a_version_replaces_the_program_of_an_own_role_and_not_of_a_built_in_one() {
         ("api", "upgrade-to = '/opt/my-service'", "my-service"),
         ("web", "upgrade-to = '/opt/my-service'", "my-service"),
         ("web", versions, "my-service"),
-        // Only this program is uploaded to other machines.
         ("web", "", "labrys-store"),
     ] {
         let roles =

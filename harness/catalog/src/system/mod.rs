@@ -21,7 +21,8 @@ use labrys_host::NodeCommandName;
 use labrys_testbed::image;
 
 pub use self::program::{
-    find, find_other_version, find_program, find_programs, is_our_own, not_found, version,
+    find, find_chosen, find_other_version, find_program, find_programs, is_our_own, not_found,
+    version,
 };
 use crate::clients::{Protocol, reference_store};
 use crate::description::{ClientKind, Description, Variables};

@@ -9,7 +9,7 @@ use labrys_testbed::Needs;
 use regex::Regex;
 
 use super::upload::MODULES;
-use super::{System, find, find_program, is_our_own};
+use super::{System, find, find_chosen, find_program, is_our_own};
 use crate::description::{ClientKind, Member, is_among_files};
 use crate::load::drivers;
 
@@ -65,9 +65,8 @@ impl System {
                 files.extend(beside.filter(|other| other.extension() == Some(extension)));
             }
         }
-        files.extend(find_program(self));
         files.extend(
-            self.description.programs().into_iter().flat_map(|name| find(self, name, None)),
+            self.description.programs().into_iter().flat_map(|name| find_chosen(self, name)),
         );
         files.retain(|file| file.is_file() && std::fs::File::open(file).is_ok());
         files

@@ -23,17 +23,22 @@ pub fn is_our_own(program: &str) -> bool {
     program.starts_with("labrys-")
 }
 
-/// Returns the path of the node program: the selected version's, or for our own `labrys-NAME` the
-/// value of `LABRYS_NAME_BINARY`. Otherwise searches next to this executable if it is our own, in
-/// `program-directories`, and in `PATH`. The path is empty if all nodes run images.
+/// Returns the path of the node program. It is empty if all nodes run images.
 pub fn find_program(system: &System) -> Result<PathBuf> {
-    let name = system.description.program();
-    if name.is_empty() {
-        return Ok(PathBuf::new());
+    match system.description.program() {
+        "" => Ok(PathBuf::new()),
+        name => find_chosen(system, name),
     }
+}
+
+/// Returns the path of the program `name`: the selected version's, or for our own `labrys-NAME` the
+/// value of `LABRYS_NAME_BINARY`. Otherwise searches next to this executable if it is our own, in
+/// `program-directories`, and in `PATH`.
+pub fn find_chosen(system: &System, name: &str) -> Result<PathBuf> {
+    let of_version = system.program.clone().filter(|_| name == system.description.program());
     let variable = format!("{}_BINARY", name.to_uppercase().replace('-', "_"));
     let of_variable = if is_our_own(name) { std::env::var_os(variable) } else { None };
-    find(system, name, system.program.clone().or(of_variable.map(PathBuf::from)))
+    find(system, name, of_version.or(of_variable.map(PathBuf::from)))
 }
 
 /// Returns the path of the program that an upgrade switches to. It is empty if that is an image.
@@ -69,14 +74,6 @@ fn required(description: &Description) -> Vec<&str> {
     let others = description.programs().into_iter().filter(|name| *name != main);
     let all = packages.into_iter().chain([main]).chain(others).chain(needs);
     all.filter(|name| !name.is_empty()).collect()
-}
-
-fn find_chosen(system: &System, name: &str) -> Result<PathBuf> {
-    if name == system.description.program() {
-        find_program(system)
-    } else {
-        find(system, name, None)
-    }
 }
 
 /// Returns the version number in the first line with digits that the description's `version`

@@ -21,7 +21,7 @@ use memchr::memmem;
 use regex::bytes::Regex;
 use regex::escape;
 
-use super::{System, is_our_own};
+use super::{System, find_chosen, is_our_own};
 use crate::description::OWN_DIRECTORY;
 
 /// The size limit of an upload, which is held in memory and sent to every machine for every run.
@@ -57,14 +57,15 @@ const COMPRESSED: &str =
 const BASE64: &str = r"(?-u)[A-Za-z0-9+/]{60}([A-Za-z0-9+/\s]|\\[rn])*";
 
 impl System {
-    /// Returns what remote machines need, given the local path of the nodes' program, and a warning
-    /// if other files stay behind.
-    pub fn upload<'a>(
-        &self,
-        config: &TestConfig,
-        program: &'a Path,
-    ) -> Result<(Upload<'a>, Option<String>)> {
-        let program = is_our_own(self.description.program()).then_some(program);
+    /// Returns the local path of our own program, if some role runs it.
+    pub fn uploaded_program(&self) -> Result<Option<PathBuf>> {
+        let name = self.description.programs().into_iter().find(|name| is_our_own(name));
+        name.map(|name| find_chosen(self, name)).transpose()
+    }
+
+    /// Returns what remote machines need, and a warning if other files stay behind.
+    pub fn upload(&self, config: &TestConfig) -> Result<(Upload, Option<String>)> {
+        let program = self.uploaded_program()?;
         if !self.description.needs_description_directory() {
             return Ok((Upload { program, ..Upload::default() }, None));
         }

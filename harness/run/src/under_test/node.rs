@@ -10,7 +10,7 @@ use labrys_catalog::description::oracles::{
     ASSERTION_FILES, ASSERTIONS_ARCHIVE, ASSERTIONS_FILE, ASSERTIONS_VARIABLE, OUTPUT_VARIABLE,
 };
 use labrys_catalog::description::{Description, Member, RestartPolicy, Variables};
-use labrys_catalog::system::{System, find, is_our_own};
+use labrys_catalog::system::{System, find, find_chosen, is_our_own};
 use labrys_host::{ClockMechanism, Commands, DaemonSpec, Host, Libfaketime};
 use labrys_nemesis::OTHER_VERSION;
 use labrys_testbed::image::Launcher;
@@ -73,7 +73,7 @@ fn program(
         settings.program.clone()
     } else {
         // A missing program has been reported before the testbed was built.
-        find(system, name, None).unwrap_or_else(|_| name.into())
+        find_chosen(system, name).unwrap_or_else(|_| name.into())
     };
     match program.strip_prefix(&system.directory) {
         Ok(file) => system_directory(system, directory, settings).join(file),

@@ -90,7 +90,7 @@ impl SshTestbedConfig {
 }
 
 /// What a run asks of remote machines.
-pub struct SshRequest<'a> {
+pub struct SshRequest {
     /// The machines.
     pub config: SshTestbedConfig,
     /// The tag of the run's faults.
@@ -98,7 +98,7 @@ pub struct SshRequest<'a> {
     /// What each machine must have, in their order.
     pub needs: Vec<Needs>,
     /// The files to upload.
-    pub upload: Upload<'a>,
+    pub upload: Upload,
 }
 
 /// A machine whose agent has answered.
@@ -139,12 +139,12 @@ impl Remote {
     }
 }
 
-impl SshRequest<'_> {
+impl SshRequest {
     /// Starts an agent on each machine, and performs the preflight. Returns the machines that have
     /// answered.
     fn connect(&self, files: Option<&LocalFiles>) -> Result<(Vec<Remote>, HostChecks)> {
         let SshTestbedConfig { inventory, nodes } = &self.config;
-        let programs = Arc::new(programs::programs(inventory, self.upload.program)?);
+        let programs = Arc::new(programs::programs(inventory, self.upload.program.as_deref())?);
         if let Some(files) = files {
             Journal::open(&files.journal, &self.run_tag, &self.config.for_journal())?;
             nodes.iter().try_for_each(|node| files.mark_unfetched(&node.name))?;
@@ -236,7 +236,7 @@ impl SshTestbed {
     ///
     /// # Errors
     /// [`Unavailable`] if waiting may help. The machines that have answered are cleaned up.
-    pub fn build(request: SshRequest<'_>, files: LocalFiles) -> Result<SshTestbed> {
+    pub fn build(request: SshRequest, files: LocalFiles) -> Result<SshTestbed> {
         let (remotes, checks) = request.connect(Some(&files))?;
         let send = |Remote { agent, .. }: &Remote| {
             let sent =

@@ -10,9 +10,9 @@ const PATHS_PER_COMMAND: usize = 256;
 
 /// The files to upload to remote machines.
 #[derive(Clone, Debug, Default)]
-pub struct Upload<'a> {
-    /// The program that the nodes run. `None` if it is already installed on the machines.
-    pub program: Option<&'a Path>,
+pub struct Upload {
+    /// A program that nodes run. `None` if all are already installed on the machines.
+    pub program: Option<PathBuf>,
     /// The files and directories beside the description, by their relative paths. The empty path is
     /// the description's directory.
     pub files: BTreeMap<PathBuf, UploadFile>,
@@ -27,7 +27,7 @@ pub struct UploadFile {
     pub mode: u32,
 }
 
-impl Upload<'_> {
+impl Upload {
     /// Creates the directory `top` on `host`, with the files. It is closed to other users until
     /// each file has its mode.
     pub(super) fn send_files(&self, host: &dyn Host, top: &Path) -> Result<(), HostError> {
