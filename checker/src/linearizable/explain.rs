@@ -75,7 +75,8 @@ pub(crate) fn explain(
         |refusal: Option<&str>| reason::refused(ending.operation, &blocked_call, refusal, anomaly);
     let mut reason = match shown {
         Some(Shown::Reason(reason)) => reason,
-        _ if model.class() == Some(Class::Counter) => {
+        Some(Shown::Total(error)) => reason::of_total(&prefix, &blocked_call, error, anomaly),
+        None if model.class() == Some(Class::Counter) => {
             reason::of_total(&prefix, &blocked_call, error, anomaly)
         }
         // A state is quoted only if both the counterexample and the whole history reach it.
@@ -171,6 +172,8 @@ fn set_reason(
 /// What a counterexample shows.
 enum Shown {
     Reason(Reason),
+    /// Only that the total of a counter is wrong, and perhaps by how much.
+    Total(Option<totals::Error>),
     /// Only that the blocked operation is not possible, with the model's words if the others have a
     /// known order.
     Refusal(Option<String>),
@@ -194,13 +197,15 @@ fn counterexample(
         let (minimal, reason) = of_bad_read(prefix, &writes, &bad_read);
         return Ok((minimal, Shown::Reason(reason)));
     }
-    let replayed = Replayed::of(prefix, prefix.minimal()?);
-    let reason = if prefix.model.class() == Some(Class::Counter) {
-        replayed.lacking_increment(error)
+    let minimal = prefix.minimal()?;
+    let error = error.map(|error| error.anchored_in(&minimal.positions));
+    let replayed = Replayed::of(prefix, minimal);
+    let shown = if prefix.model.class() == Some(Class::Counter) {
+        replayed.lacking_increment(error).map_or(Shown::Total(error), Shown::Reason)
     } else {
-        replayed.skipped_element(&writes).or_else(|| replayed.reason(anomaly))
+        let reason = replayed.skipped_element(&writes).or_else(|| replayed.reason(anomaly));
+        reason.map_or_else(|| Shown::Refusal(replayed.refusal()), Shown::Reason)
     };
-    let shown = reason.map_or_else(|| Shown::Refusal(replayed.refusal()), Shown::Reason);
     Ok((replayed.evidence(), shown))
 }
 

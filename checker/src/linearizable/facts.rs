@@ -75,7 +75,9 @@ impl labrys_search::Machine for Erased<'_> {
             return Some(if is_observed { Influence::Observed } else { Influence::Nothing });
         }
         if self.class() == Some(Class::Counter) {
-            let commute = matches!(self.role(later)?, ClassCall::Add(_));
+            // At the end of a prefix, an addition in flight has its total, which fixes its place.
+            let roles = (self.role(crashed)?, self.role(later)?);
+            let commute = matches!(roles, (ClassCall::Add(_), ClassCall::Add(_)));
             return Some(if commute { Influence::Nothing } else { Influence::Observed });
         }
         Model::influence(self, crashed, later)

@@ -16,8 +16,15 @@ use crate::types::model::Model;
 pub(super) struct Error {
     /// Negative if it is too low.
     pub by: i128,
-    /// The position of the operation that is the anchor, unless the initial value is.
+    /// The position of the operation that is the anchor, if there is one to name.
     pub anchor: Option<u32>,
+}
+
+impl Error {
+    /// Forgets an anchor that is not among `positions`, which are all that a reader will see.
+    pub fn anchored_in(self, positions: &[u32]) -> Error {
+        Error { anchor: self.anchor.filter(|anchor| positions.contains(anchor)), ..self }
+    }
 }
 
 /// Returns the first level at which a total is out of bounds. O(n).

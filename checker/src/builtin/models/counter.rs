@@ -273,7 +273,9 @@ mod tests {
     use labrys_seed::Rng;
     use rand::RngExt as _;
 
-    use crate::builtin::models::testing::{Answer, Called, Object, agrees_with_brute_force};
+    use crate::builtin::models::testing::{
+        Answer, Called, Object, Op, Outcome, agrees_on, agrees_with_brute_force,
+    };
 
     /// A counter with amounts in `MIN..=MAX`.
     struct Number<const MIN: i64, const MAX: i64>;
@@ -319,6 +321,35 @@ mod tests {
                 _ => vec![(Answer::Ok(call.argument.clone()), after)],
             }
         }
+    }
+
+    const IN_FLIGHT: u64 = u64::MAX;
+
+    fn op(f: &'static str, total: Option<i64>, invoked: u64, completed: u64) -> Op {
+        let call = Called { process: invoked, key: None, f, argument: Value::Nil };
+        let outcome = Outcome::Answered(Answer::Ok(total.map_or(Value::Nil, Value::Int)));
+        Op { call, outcome, invoked, completed }
+    }
+
+    #[test]
+    fn an_increment_in_flight_with_a_total_may_precede_one_without() {
+        let part = [
+            op("increment-and-get", Some(1), 0, IN_FLIGHT),
+            op("increment", None, 1, 2),
+            op("read", Some(2), 3, 4),
+        ];
+        agrees_on::<Number<1, 1>>(Value::Nil, &0, &part);
+    }
+
+    #[test]
+    fn an_explanation_names_no_total_outside_its_counterexample() {
+        let part = [
+            op("increment", None, 0, 1),
+            op("increment", None, 2, IN_FLIGHT),
+            op("read", Some(1), 3, 4),
+            op("read", Some(-1), 5, 6),
+        ];
+        agrees_on::<Number<1, 1>>(Value::Int(-1), &-1, &part);
     }
 
     #[test]

@@ -12,6 +12,7 @@ mod object;
 
 use std::collections::{BTreeSet, HashSet};
 
+use labrys_history::Value;
 use labrys_search::budget::{Budget, Meter};
 use labrys_seed::{Rng, Seed};
 use labrys_synthetic::histories;
@@ -68,6 +69,15 @@ fn check_history<O: Object>(number: u64, coverage: &mut Coverage) {
     let prepared = checker.model.prepared(&operations);
     let model = prepared.as_deref().unwrap_or(&*checker.model);
     check_partition::<O>(model, &start, part_of(model, &ops, &mut rng), number, coverage);
+}
+
+/// Checks a given partition with each algorithm, and compares each with brute force.
+pub fn agrees_on<O: Object>(initial: Value, start: &O::State, part: &[Op]) {
+    let checker = catalog::find(O::NAME, Some(initial)).unwrap();
+    for number in 0..4 * ALGORITHMS.len() as u64 {
+        let coverage = &mut Coverage::default();
+        check_partition::<O>(&*checker.model, start, part.to_vec(), number, coverage);
+    }
 }
 
 /// The algorithms that are tested besides `Auto`.
