@@ -13,7 +13,7 @@ use labrys_seed::{Rng, Seed};
 use rand::RngExt as _;
 use serde_json::{Value as Json, json};
 
-use crate::support::{check, history, in_repository};
+use crate::support::{history, in_repository};
 
 /// Chooses an operation, applies it to the state, and returns it with its result.
 type Object = fn(&mut Json, &mut Rng) -> Json;
@@ -109,9 +109,11 @@ fn assert_agreement(program: &Path, model: &str, object: Object, count: u64) {
             .map(|partition| (partition.key, partition.validity))
             .collect()
     };
-    let context = Context { all: true, ..Context::default() };
+    // Explaining thousands of violations would take most of the time.
+    let context = Context { all: true, skips_explanation: true, ..Context::default() };
     let expected = by_key(catalog::find(model, None).unwrap().check(&history, &context).unwrap());
-    let found = by_key(check(&Program::load(program).unwrap(), &history).unwrap());
+    let checkers = Program::load(program).unwrap().checkers().unwrap();
+    let found = by_key(checkers[0].check(&history, &context).unwrap());
     assert_eq!((expected.len() as u64, found.len() as u64), (count, count));
     assert_eq!(
         expected.iter().zip(&found).find(|(expected, found)| expected != found),
