@@ -7,7 +7,8 @@ use labrys_prerequisites::requires;
 use tempfile::TempDir;
 
 use crate::common::{
-    ENVIRONMENT, INVALID, UNKNOWN, USAGE, expect_same_verdict_from_check, finish, run,
+    ENVIRONMENT, INVALID, UNKNOWN, USAGE, binary, expect_same_verdict_from_check, finish, labrys,
+    run,
 };
 
 const REDIS: &str = "environment.DB = '{db-address}'\nroles.db.system = 'redis'\n";
@@ -28,6 +29,20 @@ fn a_description_without_a_client_can_be_checked() {
     let service = project(&[("system.toml", "roles.db.system = 'labrys-store'")]);
     let checked = run(service.path(), "system check .").expect_code(0);
     checked.expect_words(&["the same system calls", "labrys sim --system . -- YOUR_DRIVER"]);
+}
+
+#[test]
+fn a_store_under_another_name_is_simulated_beside_another_role() {
+    let system = "client = { etcd = {} }\n\
+        roles.app.start = ['sleep', '999']\n\
+        roles.db = { system = 'labrys-store', clients = true }";
+    let service = project(&[("system.toml", system)]);
+    let programs = tempfile::tempdir().unwrap();
+    let store = programs.path().join("renamed");
+    std::os::unix::fs::symlink(binary("labrys-store"), &store).unwrap();
+    let mut sim =
+        labrys(service.path(), "sim --system . --swarm false --nemesis none --time-limit 2s");
+    finish(sim.env("LABRYS_STORE_BINARY", store)).expect_code(0);
 }
 
 #[requires("redis-server")]

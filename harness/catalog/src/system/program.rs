@@ -145,6 +145,11 @@ fn missing(system: &System, name: &str, candidates: &[PathBuf]) -> anyhow::Error
 }
 
 impl Description {
+    /// Returns the program that comes with Labrys, if some role runs one.
+    pub fn our_program(&self) -> Option<&str> {
+        self.programs().into_iter().find(|name| is_our_own(name))
+    }
+
     fn role_that_runs(&self, program: &str) -> Option<(&String, &Role)> {
         self.roles.iter().find(|(_, role)| {
             role.start

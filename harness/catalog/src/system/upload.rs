@@ -21,7 +21,7 @@ use memchr::memmem;
 use regex::bytes::Regex;
 use regex::escape;
 
-use super::{System, find_chosen, is_our_own};
+use super::{System, find_chosen};
 use crate::description::OWN_DIRECTORY;
 
 /// The size limit of an upload, which is held in memory and sent to every machine for every run.
@@ -59,8 +59,7 @@ const BASE64: &str = r"(?-u)[A-Za-z0-9+/]{60}([A-Za-z0-9+/\s]|\\[rn])*";
 impl System {
     /// Returns the local path of our own program, if some role runs it.
     pub fn uploaded_program(&self) -> Result<Option<PathBuf>> {
-        let name = self.description.programs().into_iter().find(|name| is_our_own(name));
-        name.map(|name| find_chosen(self, name)).transpose()
+        self.description.our_program().map(|name| find_chosen(self, name)).transpose()
     }
 
     /// Returns what remote machines need, and a warning if other files stay behind.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use labrys_catalog::system::{System, is_our_own};
+use labrys_catalog::system::{System, find_chosen, is_our_own};
 use labrys_config::run_directory::RunDirectory;
 use labrys_config::{TestConfig, output};
 use labrys_sanitize::environment::{self, ACCOUNT, LOCALE, PATHS, Variables};
@@ -32,19 +32,18 @@ pub fn moved(system: &System) -> Result<BTreeMap<PathBuf, PathBuf>> {
         (fixed.join("bin/labrys"), std::env::current_exe()?),
         (fixed.join("cache/labrys"), std::env::current_dir()?.join(labrys_catalog::load::cache())),
     ]);
-    for (position, program) in programs(system).iter().enumerate() {
-        // `LABRYS_STORE_BINARY` may have another name.
-        let name = if position == 0 {
-            Some(system.description.program())
-        } else {
-            program.file_name().and_then(|name| name.to_str())
-        };
-        moved.extend(
-            name.filter(|name| is_our_own(name))
-                .map(|name| (fixed.join("bin").join(name), program.clone())),
-        );
+    // `LABRYS_STORE_BINARY` may have another name.
+    if let Some(name) = system.description.our_program() {
+        moved.extend(find_chosen(system, name).map(|path| (fixed.join("bin").join(name), path)));
     }
-
+    // The others may be named by their paths, or only in `needs`.
+    for program in programs(system).into_iter().skip(1) {
+        if let Some(name) = program.file_name().and_then(|name| name.to_str())
+            && is_our_own(name)
+        {
+            moved.insert(fixed.join("bin").join(name), program.clone());
+        }
+    }
     Ok(moved)
 }
 
