@@ -45,12 +45,11 @@ fn campaigns() -> Vec<(String, toml::Value)> {
     unmarked().into_iter().filter_map(campaign).collect()
 }
 
-/// Asserts that each campaign finds its defect with one of ten seeds. Most need only the first,
-/// but a busy machine serves fewer operations, and so has fewer races.
+/// Asserts that each campaign finds its defect with one of three seeds.
 fn expect_found(campaigns: &[(String, toml::Value)]) {
     let is_missed = |(name, campaign): &&(String, toml::Value)| {
         let campaign = toml::to_string(campaign).unwrap();
-        (1..=10).all(|seed| {
+        (1..=3).all(|seed| {
             let options = format!("--defect {name} --fail-fast --swarm false --seed {seed}");
             through_etcd(&campaign, &options).code != Some(INVALID)
         })
